@@ -160,6 +160,10 @@ impl ChosenModel {
         self.listed.as_ref()
     }
 
+    pub(super) fn adaptation(&self) -> Option<&Adaptation> {
+        self.adaptation.as_ref()
+    }
+
     pub(super) fn name(&self) -> &str {
         &self.name
     }

@@ -149,6 +149,9 @@ pub(super) async fn note_basis(
             });
         }
     }
+    if let Some(earlier) = model.adaptation() {
+        basis.inherit(&earlier.basis, &earlier.folder);
+    }
     Ok(basis)
 }
 

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use tributary_data::records::SelectedRecords;
 use tributary_data::source::{Number, Row, Table as _};
 use tributary_files::{if_exists, save};
-use tributary_value::matching::fold;
 
 const FILE: &str = "basis.json";
 
@@ -24,7 +23,7 @@ pub struct Basis {
     pub date: String,
     /// The dataset whose mapping applied.
     pub dataset: String,
-    /// That dataset, and any other whose files were read.
+    /// That dataset, any other whose files were read, and those of an adaptation from which this one was made.
     pub tables: Vec<TableState>,
     /// A digest that only the same secret gives again.
     node: String,
@@ -86,7 +85,7 @@ impl Basis {
         secret: &[u8],
     ) -> anyhow::Result<usize> {
         anyhow::ensure!(self.is_made_with(secret), "the node's secret has changed");
-        let stored = if_exists(fs::read(digests_path(folder, index)))?;
+        let stored = read_digests(folder, index)?;
         let (table, stored) =
             self.tables.get(index).zip(stored).context("it was unreadable at that time")?;
         let present = digest_records(records, &table.columns, &derive_key(secret))?;
@@ -95,8 +94,7 @@ impl Basis {
             while present.next_if(|other| other < digest).is_some() {}
             present.next_if_eq(digest).is_none()
         };
-        let earlier = stored.as_chunks::<8>().0.iter().map(|bytes| u64::from_le_bytes(*bytes));
-        Ok(earlier.filter(is_lost).count())
+        Ok(stored.into_iter().filter(is_lost).count())
     }
 }
 
@@ -117,14 +115,20 @@ impl NewBasis {
         records: Option<&SelectedRecords>,
         wanted: &[String],
     ) {
-        let mut columns = wanted.to_vec();
-        if let Some(names) = records.and_then(|records| records.columns().ok()?) {
-            let names: BTreeSet<String> = names.iter().map(|name| fold(name)).collect();
-            columns.retain(|column| names.contains(&fold(column)));
-        }
+        let records = records.filter(|records| records.columns().is_ok());
+        let columns = records.map(|records| find_readable(records, wanted)).unwrap_or_default();
         let digests = records.and_then(|records| digest_records(records, &columns, &self.key).ok());
         self.digests.push(digests);
         self.basis.tables.push(TableState { dataset: dataset.to_owned(), version, columns });
+    }
+
+    /// Takes over the tables of the adaptation in `folder`, because a model that is adapted from it can still reveal their records.
+    pub fn inherit(&mut self, earlier: &Basis, folder: &Path) {
+        let has_same_key = earlier.node == self.basis.node;
+        for (index, table) in earlier.tables.iter().enumerate() {
+            self.digests.push(read_digests(folder, index).ok().flatten().filter(|_| has_same_key));
+            self.basis.tables.push(table.clone());
+        }
     }
 
     /// Writes the basis into the adaptation's folder, and returns it. Only their owner can read the files.
@@ -140,6 +144,19 @@ impl NewBasis {
         save(&folder.join(FILE), &serde_json::to_vec(&self.basis)?, true)?;
         Ok(self.basis)
     }
+}
+
+/// Returns those of the `wanted` columns that can be read. A table's list of columns does not tell: a folder's omits the pixels of
+/// its pictures, and JSON lines have none.
+fn find_readable(records: &SelectedRecords, wanted: &[String]) -> Vec<String> {
+    if records.check_columns(wanted).is_ok() {
+        return wanted.to_vec();
+    }
+    if wanted.len() <= 1 {
+        return Vec::new();
+    }
+    let (first, second) = wanted.split_at(wanted.len() / 2);
+    [find_readable(records, first), find_readable(records, second)].concat()
 }
 
 /// Returns the sorted digests of all readable records. A number has the same digest however it is written.
@@ -182,6 +199,11 @@ fn derive_key(secret: &[u8]) -> hmac::Key {
 /// Returns a digest that no record has, because a record's content never begins with this byte.
 fn identify(key: &hmac::Key) -> String {
     hex::encode(hmac::sign(key, &[2]))
+}
+
+fn read_digests(folder: &Path, index: usize) -> std::io::Result<Option<Vec<u64>>> {
+    let Some(stored) = if_exists(fs::read(digests_path(folder, index)))? else { return Ok(None) };
+    Ok(Some(stored.as_chunks::<8>().0.iter().copied().map(u64::from_le_bytes).collect()))
 }
 
 fn digests_path(folder: &Path, index: usize) -> PathBuf {

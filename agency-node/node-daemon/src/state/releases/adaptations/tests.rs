@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use tributary_data::records::{Records, Source};
+use tributary_data::source::Format;
 
 use super::basis::NewBasis;
 use super::*;
@@ -79,4 +80,51 @@ fn only_deleted_and_changed_records_count_as_lost() {
     }
     assert!(basis.count_lost_records((folder, 0), &records, b"another").is_err());
     assert!(basis.count_lost_records((folder, 1), &records, SECRET).is_err());
+}
+
+#[test]
+fn a_deleted_picture_is_not_hidden_by_a_new_one_with_its_label() {
+    // Each is a PNG of one grey pixel.
+    const PICTURES: [&str; 2] = [
+        "89504e470d0a1a0a0000000d49484452000000010000000108000000003a7e9b550000000a49444154789c6360070000\
+         0900082023c38c0000000049454e44ae426082",
+        "89504e470d0a1a0a0000000d49484452000000010000000108000000003a7e9b550000000a49444154789c6338010000\
+         ca00c999ca5d7e0000000049454e44ae426082",
+    ];
+    let (dir, pictures) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    fs::create_dir(pictures.path().join("cats")).unwrap();
+    let open = |picture: &str| {
+        fs::write(pictures.path().join("cats/a.png"), hex::decode(picture).unwrap()).unwrap();
+        let mapping = "[file]\npicture = { width = 1, height = 1 }";
+        let records =
+            Records::new(pictures.path().to_owned(), Source::Format(Format::Images), Some(mapping));
+        records.unwrap().last_versions().unwrap()
+    };
+    let mut basis = NewBasis::new("2026-01-02".into(), "pets", SECRET);
+    let wanted = ["absent", "label", "p0"].map(str::to_owned);
+    basis.add(("pets", None), Some(&open(PICTURES[0])), &wanted);
+    let basis = basis.write(dir.path()).unwrap();
+    let count =
+        |picture| basis.count_lost_records((dir.path(), 0), &open(picture), SECRET).unwrap();
+    assert_eq!(PICTURES.map(count), [0, 1]);
+}
+
+#[test]
+fn an_adaptation_of_an_adaptation_keeps_the_records_of_both() {
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let path = first.path().join("table.csv");
+    let open = |text: &str| {
+        fs::write(&path, text).unwrap();
+        Records::new(path.clone(), Source::File, None).unwrap().last_versions().unwrap()
+    };
+    let mut earlier = NewBasis::new("2026-01-02".into(), "stays", SECRET);
+    earlier.add(("stays", None), Some(&open("x,y\n1,a\n2,b\n")), &["x".to_owned()]);
+    let earlier = earlier.write(first.path()).unwrap();
+    let mut basis = NewBasis::new("2026-01-03".into(), "visits", SECRET);
+    basis.add(("visits", None), None, &[]);
+    basis.inherit(&earlier, first.path());
+    let basis = basis.write(second.path()).unwrap();
+    assert_eq!(basis.find_among(&["stays".to_owned()].into()), Some("stays"));
+    let lost = basis.count_lost_records((second.path(), 1), &open("x,y\n1,a\n"), SECRET);
+    assert_eq!(lost.unwrap(), 1);
 }
