@@ -69,14 +69,14 @@ async fn delete_derived_files(dir: &DataDir, storage: &Storage, name: &str) -> a
     }
     delete_baseline(dir.path(), name);
     let deleted = dir.releases().delete_derived_from(&withdrawn_datasets(storage).await?);
-    Stored::delete_findings(dir.path(), name).with_context(remedy)?;
+    // One failure must not spare the other files.
+    let findings = Stored::delete_findings(dir.path(), name);
+    let leftovers = delete_leftovers(storage, &config, &dir.identity()?.verifying_key()).await;
     for job in deleted.with_context(remedy)? {
         println!("the adaptation of the model of job {job:.12} is deleted");
     }
-    delete_leftovers(storage, &config, &dir.identity()?.verifying_key())
-        .await
-        .with_context(remedy)?;
-    Ok(())
+    findings.with_context(remedy)?;
+    leftovers.with_context(remedy)
 }
 
 /// Asks the user at the terminal to confirm by typing the dataset's name.
@@ -107,7 +107,8 @@ async fn print_consequences(storage: &Storage, name: &str) -> anyhow::Result<()>
          what they have learnt unless they are retrained without the data"
     );
     println!(
-        "This node keeps no adaptation to {name}. Delete any that `model adapt --out` has written, and its predictions"
+        "This node keeps no adaptation to {name}. Delete any that `model adapt --out` or `model export --merged` has \
+         written, and its predictions"
     );
     let (ledger, withdrawn) =
         (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.withdrawn().await?);

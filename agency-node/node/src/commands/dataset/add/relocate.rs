@@ -16,6 +16,7 @@ use crate::datasets::duplicates::{self, Content};
 use crate::datasets::header::{self, Mismatch};
 use crate::datasets::records::{Kind, Records};
 use crate::datasets::{declared, location, version};
+use crate::problems::units;
 use crate::state::audit::{self, Event};
 use crate::state::ledger_handover;
 use crate::state::storage::{Change, DatasetRow, Storage};
@@ -68,6 +69,12 @@ pub(crate) async fn relocate(dir: &DataDir, name: &str, path: &Path) -> anyhow::
     println!("{outcome}: {}, {rows} rows", records.description());
     if let Some(remark) = declared::excess_warning(name, row.declared_records, rows) {
         warning!("dataset_registration", "{remark}").emit();
+    }
+    let withdrawn = storage.withdrawn().await?.into_keys().collect();
+    for problem in
+        units::find_known(dir.path(), (&row, &records), (&registered, &withdrawn), &ledger)
+    {
+        warning!("dataset_registration", "{}: {}", problem.message, problem.remedy).emit();
     }
     // A refusal would leave no remedy, because the format can be detected again only at a path that exists.
     let changed = records.format_changes(Extent::Full).changed;
