@@ -205,6 +205,13 @@ pub fn write_later_stage(
 /// # Errors
 /// If the folder has files, or cannot be created.
 pub fn create_folder(out: &Path) -> Result<(), String> {
+    // A node links the default folder to the adaptation that it keeps, and may delete that later.
+    if out.is_symlink() && !out.exists() {
+        return Err(format!(
+            "{} is a link to a folder that no longer exists: delete the link, or name another folder with --out",
+            out.display()
+        ));
+    }
     merged::check_output_folder(out).map_err(|error| error.to_string())?;
     tributary_files::create_folder(out).map_err(|error| error.to_string())
 }

@@ -61,7 +61,8 @@ fn a_kept_adaptation_follows_its_release_and_its_records() {
     let said = node.call(&["backup", "create", "--out", text(&backup)]).ok();
     expect_words("backup", &said, &["omits the adapted models"]);
     assert!(!has_rare_class(&fs::read(backup).unwrap()));
-    assert!(!contents(&export_release(node, "toy@1")).values().any(|file| has_rare_class(file)));
+    let release = export_release(node, "toy@1");
+    assert!(!contents(&release).values().any(|file| has_rare_class(file)));
     node.call(&["model", "export", "toy@1+adapted", "--out", text(&root.join("own"))])
         .refused(&["no part of a release"]);
 
@@ -95,6 +96,7 @@ fn a_kept_adaptation_follows_its_release_and_its_records() {
     node.call(&["model", "forget", "toy@1+adapted"]).ok();
     predict(node, "toy@1+adapted").refused(&["keeps no adaptation"]);
     predict(node, "toy@1").ok();
+    adapt(node, text(&release), &["--dataset", "toy"]).refused(&["delete the link"]);
 
     // The withdrawal needs no daemon, and also deletes what a killed adaptation has left.
     export_rows(node, 0..RECORDS);

@@ -105,7 +105,7 @@ impl Adaptation {
 
     /// Says when and on what the model was adapted.
     pub(crate) fn describe(&self) -> String {
-        format!("an adaptation to {} of {}", self.basis.dataset, self.basis.date)
+        format!("an adaptation to {} (made on {})", self.basis.dataset, self.basis.date)
     }
 }
 
