@@ -16,7 +16,6 @@ use crate::error::DpError;
 pub struct SecretRng {
     // Boxed, so that moving the generator leaves no copy of its state behind.
     inner: Box<ChaCha20Rng>,
-    is_deterministic: bool,
 }
 
 impl SecretRng {
@@ -28,18 +27,13 @@ impl SecretRng {
     pub fn from_os() -> Result<Self, DpError> {
         let mut seed = Zeroizing::new([0_u8; 32]);
         getrandom::fill(&mut *seed).map_err(|e| DpError::Randomness(e.to_string()))?;
-        Ok(Self { inner: Box::new(ChaCha20Rng::from_seed(*seed)), is_deterministic: false })
+        Ok(Self { inner: Box::new(ChaCha20Rng::from_seed(*seed)) })
     }
 
     /// Creates a generator with a known seed. Its noise gives no privacy, so use it only in tests, in simulations and
     /// in rounds without noise.
     pub fn danger_deterministic(seed: [u8; 32]) -> Self {
-        Self { inner: Box::new(ChaCha20Rng::from_seed(seed)), is_deterministic: true }
-    }
-
-    /// Whether the seed is known, so that someone may expect the same results again.
-    pub fn is_deterministic(&self) -> bool {
-        self.is_deterministic
+        Self { inner: Box::new(ChaCha20Rng::from_seed(seed)) }
     }
 }
 

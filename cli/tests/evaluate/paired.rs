@@ -103,7 +103,7 @@ fn a_later_stage_that_got_worse_says_so_first() {
     write_tables(folder, HEADER, &stays(9000, 1));
     let first = train(folder, "first", BACK, &format!("{LINEAR}\ntraining.rounds = 12"));
     assert!(!first.contains("vs start"), "{first}");
-    let steps = "training = { rounds = 2, learning_rate = 100.0, calibration_rounds = 0 }";
+    let steps = "training = { rounds = 2, learning_rate = 1000.0, calibration_rounds = 0 }";
     let later = train(folder, "later", BACK, &format!("model.base = 'first'\n{steps}"));
     let warning = "The model is worse than the model that it started from";
     assert!(later.starts_with(warning), "{later}");

@@ -66,7 +66,9 @@ fn fill_the_disk_of_the_aggregator(hidden: &str) {
     // `/readyz`, `/metrics`, the `status` command and the job's status all report the storage failure, and no agency is
     // blamed.
     let (status, page) = crate::observe::get(metrics_address, "/readyz");
-    assert!(status.contains("503") && page.contains("disk is full"), "{status} {page}");
+    // The first write to fail may be that of SQLite or of a file.
+    let names_cause = page.contains("disk is full") || page.contains("No space left");
+    assert!(status.contains("503") && names_cause, "{status} {page}");
     let (_, page) = crate::observe::get(metrics_address, "/metrics");
     assert!(page.contains("\ntributary_aggregator_state_writable 0\n"), "{page}");
     federation.aggregator.call(&["status"]).refused(&["no space left in", "df -h"]);

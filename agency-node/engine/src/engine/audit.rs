@@ -13,7 +13,7 @@ use tributary_job::{Job, JobSpec, ModelState, OperationPlan, Plan};
 use tributary_secagg::Lanes;
 use tributary_training::Trainer;
 
-use super::job::noise_pool::draw_noise_as_node;
+use super::job::noise_pool::draw_noise;
 use crate::contribution::ContributionError;
 use crate::contribution::{self, AttemptContext};
 
@@ -117,7 +117,7 @@ fn prepare_noise(
     seed: [u8; 32],
 ) -> Option<PreparedNoise> {
     let noise_rng = SecretRng::danger_deterministic(noise_seed(seed));
-    noise.map(|noise| draw_noise_as_node(noise, operation, noise_rng))
+    noise.map(|noise| draw_noise(noise, operation, noise_rng))
 }
 
 /// Derives the seed of the noise generator.

@@ -13,7 +13,6 @@ use tributary_value::number::format_thousands;
 
 use super::inputs::Inputs;
 use super::problem::{BROKEN_EXPORT, EXCESS_ROWS, Effect, Fix, Problem};
-use super::stored::Findings;
 use crate::datasets::usable::{self, MIN_LOSS};
 use crate::datasets::version::SourceStamp;
 use crate::state::storage::DatasetRow;
@@ -48,10 +47,10 @@ struct Baseline {
 }
 
 impl Size {
-    /// Describes a table with `rows` rows, once `findings` has its other problems.
+    /// Describes a table with `rows` rows, whose files have the stamp `source`, and which has these other `problems`.
     pub(super) fn new(
         (inputs, row): (&Inputs, &DatasetRow),
-        findings: &Findings,
+        (source, problems): (SourceStamp, &[Problem]),
         rows: u64,
         is_explained: bool,
     ) -> Self {
@@ -66,8 +65,8 @@ impl Size {
         Self {
             rows,
             selection: selection.to_string(),
-            source: findings.basis.source,
-            is_inflated: findings.problems.iter().any(inflates),
+            source,
+            is_inflated: problems.iter().any(inflates),
             is_explained,
         }
     }

@@ -125,7 +125,8 @@ fn read_rows(
         }
     }
     let is_explained = has_cause || is_loss_explained || used.rows == 0;
-    findings.size = Some(Size::new((inputs, row), findings, used.rows, is_explained));
+    let found = (findings.basis.source, &findings.problems[..]);
+    findings.size = Some(Size::new((inputs, row), found, used.rows, is_explained));
     if conformance.rows > 0 && inputs.with_other_budget(name).next().is_some() {
         findings.content = Content::read(Path::new(&row.path), &row.source).ok();
     }

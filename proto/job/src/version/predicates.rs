@@ -18,13 +18,6 @@ impl Version {
         self >= Self::EIGHTEEN
     }
 
-    /// Whether a seeded simulation draws its noise from AES, as a node does in every version. Earlier versions use ChaCha20,
-    /// so that a seed keeps its results.
-    #[must_use]
-    pub fn simulates_noise_with_aes(self) -> bool {
-        self >= Self::EIGHTEEN
-    }
-
     /// Whether a job may have `data.canonical_split`.
     #[must_use]
     pub fn supports_canonical_split(self) -> bool {

@@ -43,20 +43,8 @@ fn noise_key(operation: &OperationPlan) -> NoiseKey {
     (operation.operation, operation.vector_len, sigma)
 }
 
-/// Draws one attempt's noise from the AES stream of a fresh key, unless a seeded simulation must keep its earlier results.
+/// Draws one attempt's noise from the AES stream of a fresh key.
 pub(in crate::engine) fn draw_noise(
-    sampler: &DiscreteGaussian,
-    operation: &OperationPlan,
-    mut rng: SecretRng,
-) -> PreparedNoise {
-    if rng.is_deterministic() && !operation.version.simulates_noise_with_aes() {
-        return sampler.prepare(operation.vector_len as usize, &mut rng);
-    }
-    draw_noise_as_node(sampler, operation, rng)
-}
-
-/// Like [`draw_noise`], but from AES even if the seed is known.
-pub(in crate::engine) fn draw_noise_as_node(
     sampler: &DiscreteGaussian,
     operation: &OperationPlan,
     mut rng: SecretRng,
@@ -153,7 +141,6 @@ mod tests {
     use super::*;
     use std::cell::Cell;
     use std::collections::BTreeSet;
-    use tributary_job::Version;
     use tributary_secagg::NodeSet;
 
     use crate::fixtures::{Federation, JOB, job_without_noise};
@@ -192,26 +179,11 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_keeps_its_noise_before_version_18() {
-        let rng = || SecretRng::danger_deterministic([5; 32]);
-        let training = operation(Operation::Training, 5000);
-        let sampler = training.release().unwrap().sampler().unwrap();
-        let [earlier, newest] = [Version::SEVENTEEN, Version::EIGHTEEN].map(|version| {
-            let operation = OperationPlan { version, ..training.clone() };
-            values(Some(draw_noise(&sampler, &operation, rng())), 5000)
-        });
-        assert_eq!(earlier, values(Some(sampler.prepare(5000, &mut rng())), 5000));
-        assert_eq!(newest, values(Some(draw_noise_as_node(&sampler, &training, rng())), 5000));
-        assert_ne!(earlier, newest);
-        assert!(!SecretRng::from_os().unwrap().is_deterministic());
-    }
-
-    #[test]
     fn noise_from_aes_has_the_planned_variance_and_never_repeats() {
         let training = operation(Operation::Training, 20_000);
         let sampler = training.release().unwrap().sampler().unwrap();
         let rng = SecretRng::danger_deterministic([6; 32]);
-        let noise = values(Some(draw_noise_as_node(&sampler, &training, rng)), 20_000);
+        let noise = values(Some(draw_noise(&sampler, &training, rng)), 20_000);
         let variance = noise.iter().map(|v| (*v as f64).powi(2)).sum::<f64>() / 20_000.0;
         assert!((variance / sampler.sigma().powi(2) - 1.0).abs() < 0.05, "{variance}");
         assert_eq!(BTreeSet::from_iter(noise.windows(16)).len(), noise.len() - 15);
