@@ -114,6 +114,29 @@ impl SelectedRecords {
         Self { records: self.records.with_card_rules(rules), ..self }
     }
 
+    /// Leaves out the records that `dataset` has deleted or replaced, and returns their number. These records are an extract
+    /// of it, such as one night's part or an earlier export.
+    ///
+    /// # Errors
+    /// If the dataset has versions, and cannot be read.
+    pub fn omit_outdated(&mut self, dataset: &Records) -> Result<u64, DataError> {
+        let rule = self.mapping.key_rule().filter(|_| self.mapping.has_versions());
+        if rule.is_none_or(|rule| self.check_columns(std::slice::from_ref(&rule.column)).is_err()) {
+            return Ok(0);
+        }
+        let mut own = self.mapping.clone();
+        if !own.selects_units() {
+            own = own.without_order();
+        }
+        let (mapping, outdated) = self.read_units(|source| {
+            dataset.read_units(|theirs| own.select_current(source, (&dataset.mapping, theirs)))
+        })?;
+        if outdated > 0 {
+            self.records.mapping = mapping;
+        }
+        Ok(outdated)
+    }
+
     /// As [`Records::without_unusable`].
     #[must_use]
     pub fn without_unusable(self, files: &Inventory) -> Self {
@@ -191,6 +214,28 @@ mod tests {
         );
         let all = notes(table, |records| Ok(records.all_rows_for_predict()));
         assert_eq!(all.unwrap(), "new old gone");
+    }
+
+    #[test]
+    fn an_extract_loses_the_records_that_its_dataset_has_deleted_or_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("dataset.csv");
+        let rows = "id,at,note\na,1,old\na,2,new\nb,1,gone\nb,2,deleted\n7,1,same\n8,2,deleted\n";
+        std::fs::write(&path, rows).unwrap();
+        let dataset = Records::new(path, Source::File, Some(MAPPING)).unwrap();
+        for (extract, expected, outdated) in [
+            ("id,at,note\na,1,old\nB,1,gone\n7,1,same\nd,1,other\n", "same other", 2),
+            ("id,at,note\na,3,newer\nb,3,restored\n8,2,deleted\n", "newer restored", 0),
+            ("id,note\na,unordered\nb,gone\n008,gone\n", "unordered", 2),
+            ("note\nunknown\n", "unknown", 0),
+        ] {
+            let found = notes(extract, |records| {
+                let mut selected = records.last_versions()?;
+                assert_eq!(selected.omit_outdated(&dataset)?, outdated, "{extract}");
+                Ok(selected)
+            });
+            assert_eq!(found.unwrap(), expected);
+        }
     }
 
     #[test]

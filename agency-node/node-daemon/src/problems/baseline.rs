@@ -26,6 +26,9 @@ const NOTABLE_LOSS: f64 = 0.25;
 /// The share of the baseline whose loss fails the checks.
 const SERIOUS_LOSS: f64 = 0.5;
 
+/// The problems whose repair removes rows. Any other must not hide a later loss.
+const COPIES: [&str; 4] = ["repeated_keys", "shared_rows", "copied_files", "transaction_log"];
+
 /// The number of rows that one pass has found for jobs, with what that number depends on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Size {
@@ -59,7 +62,7 @@ impl Size {
         let selection =
             tributary_secagg::hash("tributary/row-selection/v1", &[settings.as_bytes()]);
         let inflates = |problem: &Problem| {
-            problem.effect == Effect::FalseEpsilon
+            COPIES.contains(&problem.code.as_str())
                 || (problem.code == EXCESS_ROWS && problem.effect.fails_checks())
         };
         Self {

@@ -90,12 +90,18 @@ fn a_kept_adaptation_follows_its_release_and_its_records() {
         let said = node.call(&["model", "list"]).stderr;
         assert_eq!(said.contains("deleted or changed (1)"), has_lost_one, "{said}");
     }
-    adapt(node, "toy@1", &[]).ok();
+    // The link follows the current version, and does not go back to an earlier one.
+    let linked = || fs::read_link(root.join("adapted")).unwrap();
+    let first = linked();
+    adapt(node, "toy@2", &[]).ok();
+    expect_words("link", &adapt(node, "toy@1", &[]).stderr, &["name that as toy@1+adapted"]);
+    assert_ne!(linked(), first);
     let repeated = predict(node, "toy@1+adapted");
     assert!(!repeated.stderr.contains("predates") && !repeated.ok().contains(RARE_CLASS));
     node.call(&["model", "forget", "toy@1+adapted"]).ok();
     predict(node, "toy@1+adapted").refused(&["keeps no adaptation"]);
     predict(node, "toy@1").ok();
+    node.call(&["model", "forget", "toy@2+adapted"]).ok();
     adapt(node, text(&release), &["--dataset", "toy"]).refused(&["delete the link"]);
 
     // The withdrawal needs no daemon, and also deletes what a killed adaptation has left.

@@ -179,6 +179,10 @@ fn a_deleted_record_changes_no_result_and_a_withdrawal_leaves_no_trace() {
     let predicted = node("model predict coder+adapted --out -");
     expect_words("predict", &predicted.stderr, &["predates"]);
     assert!(predicted.ok().contains(CLASS), "the earlier adaptation has learned the class");
+    fixture.write("earlier.csv", &table(0..1500, RECORD));
+    let from_earlier = node("model adapt coder earlier.csv --target finding --out earlier");
+    expect_words("adapt", &from_earlier.stderr, &["deleted or replaced are left out: 1"]);
+    assert!(!node("model predict earlier --out -").ok().contains(CLASS));
     export(&fixture, OTHER_ROWS);
     let without_record = read_all(&fixture, &job);
     for ((deleted, absent), command) in after_deletion.iter().zip(&without_record).zip(READERS) {

@@ -118,6 +118,18 @@ impl Versions {
         last.and_then(|row| self.locations.get(row.number() as usize)).copied().unwrap_or(0)
     }
 
+    /// Compares a record's last version with its last version in another table, if the stated order applies to both.
+    pub(super) fn compare_last(
+        &self,
+        group: &[Tagged],
+        (other, other_group): (&Self, &[Tagged]),
+    ) -> Option<Ordering> {
+        let own = self.places_of(group).nth(self.find_last(group))?;
+        let theirs = other.places_of(other_group).nth(other.find_last(other_group))?;
+        let is_ordered = own.notation != Notation::Unreadable && own.is_comparable(&theirs);
+        is_ordered.then(|| own.compare_values(&theirs))
+    }
+
     /// Whether the stated order does not say which of a record's rows is the last.
     pub(super) fn is_unordered(&self, group: &[Tagged]) -> bool {
         let Some(last) = self.places_of(group).nth(self.find_last(group)) else { return false };

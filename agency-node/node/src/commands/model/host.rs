@@ -1,7 +1,8 @@
 //! The assets, trainer and mappings with which a node applies a model: the ones that its jobs use.
 
-use std::path::Path;
-use std::sync::Once;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, Once, PoisonError};
 
 use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
@@ -11,7 +12,7 @@ use tributary_inference::{Host, InferenceError, ReadSource, Rows};
 use tributary_job::Job;
 use tributary_job::period::{self, Period};
 use tributary_job::spec::{DataSpec, ModelSpec};
-use tributary_messages::note;
+use tributary_messages::{note, warning};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::reading::ReadingRules;
 use tributary_training::Trainer;
@@ -32,6 +33,8 @@ pub(super) struct NodeHost<'a> {
     filter: Option<PeriodFilter>,
     /// Names the device when the first trainer is created.
     announcement: Once,
+    /// The extracts that have been compared with the dataset. A command may read each several times, but reports on it once.
+    reported: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl<'a> NodeHost<'a> {
@@ -44,7 +47,8 @@ impl<'a> NodeHost<'a> {
         let trainers = dir
             .trainers(&context.config, context.config.trainer, &context.policy)
             .with_device(device);
-        Self { context, trainers, dataset, filter: None, announcement: Once::new() }
+        let (announcement, reported) = (Once::new(), Mutex::default());
+        Self { context, trainers, dataset, filter: None, announcement, reported }
     }
 
     /// Reads the dataset itself as `job` has read it, unless the user has named a `table`.
@@ -89,7 +93,11 @@ impl<'a> NodeHost<'a> {
         spec: &DataSpec,
     ) -> Result<SelectedRecords, InferenceError> {
         if path != Path::new(&dataset.path) {
-            return rows.select(&other_table::open(dataset, path, spec)?);
+            let mut extract = rows.select(&other_table::open(dataset, path, spec)?)?;
+            if rows == Rows::Records {
+                self.omit_outdated(&mut extract, &dataset.name);
+            }
+            return Ok(extract);
         }
         // Unlike an extract, the dataset itself must have its key, or its deleted records would be read.
         if rows == Rows::Records || self.filter.is_some() {
@@ -97,6 +105,32 @@ impl<'a> NodeHost<'a> {
             return records.map_err(InferenceError::Data);
         }
         rows.select(&self.context.records(&dataset.name).map_err(InferenceError::Data)?)
+    }
+
+    /// Applies the dataset's later versions and deletions to an extract, and says what that changes.
+    fn omit_outdated(&self, extract: &mut SelectedRecords, dataset: &str) {
+        if !extract.mapping().has_versions() || self.context.withdrawn.contains(dataset) {
+            return;
+        }
+        let whole = self.context.records(dataset);
+        let outdated = whole
+            .and_then(|whole| extract.omit_outdated(&whole).map_err(|error| error.to_string()));
+        let path = extract.path().display();
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        match outdated {
+            _ if !reported.insert(extract.path().to_owned()) => {}
+            Ok(0) => {}
+            Ok(count) => note!(
+                "model_use",
+                "records of {path} that {dataset} has since deleted or replaced are left out: {count}"
+            )
+            .emit(),
+            Err(error) => warning!(
+                "model_use",
+                "{path} may have records that {dataset} has since deleted, which cannot be checked: {error}"
+            )
+            .emit(),
+        }
     }
 }
 

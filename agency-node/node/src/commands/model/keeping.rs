@@ -1,6 +1,7 @@
 //! Where `model adapt` puts its result: in the node's keeping, or in a folder of the user's. Both get the adaptation's basis.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -97,7 +98,13 @@ impl Place {
             None => {
                 let name = format!("{}{ADAPTED}", model.name());
                 if let Some(kept) = releases.adaptations().find(&hash) {
-                    link_default_folder(&kept, &name);
+                    let list = dir.release_list().unwrap_or_default();
+                    // A script that reads the link must get neither another model nor a candidate with other columns.
+                    let succeeds = |earlier: &str| {
+                        let current = list.find(earlier).and_then(|old| list.current(&old.name));
+                        earlier == hash || current.is_some_and(|current| current.hash == hash)
+                    };
+                    link_default_folder(&kept, &name, succeeds);
                 }
                 return Ok(name.into());
             }
@@ -108,10 +115,15 @@ impl Place {
 }
 
 /// Makes the default folder of `model adapt` a link to a kept adaptation, for scripts that go on to read that folder. Unlike a
-/// copy, a link holds nothing that could outlast a withdrawal.
-fn link_default_folder(kept: &Path, name: &str) {
+/// copy, a link holds nothing that could outlast a withdrawal. It replaces a link to a deleted adaptation, or to that of a job
+/// whose model this one `succeeds`.
+fn link_default_folder(kept: &Path, name: &str, succeeds: impl Fn(&str) -> bool) {
     let (link, Ok(kept)) = (Path::new(DEFAULT_FOLDER), std::path::absolute(kept)) else { return };
-    if link.read_link().is_ok_and(|earlier| earlier.parent() == kept.parent()) {
+    let is_replaced = |earlier: PathBuf| {
+        let job = earlier.file_name().and_then(OsStr::to_str).unwrap_or_default();
+        earlier.parent() == kept.parent() && (!earlier.exists() || succeeds(job))
+    };
+    if link.read_link().is_ok_and(is_replaced) {
         _ = std::fs::remove_file(link);
     } else {
         // Only an empty folder can be removed.
@@ -136,10 +148,9 @@ pub(super) async fn note_basis(
     (model, request): (&ChosenModel, &Request),
 ) -> anyhow::Result<NewBasis> {
     let columns = learned_columns(model, request);
-    let withdrawn = withdrawn_datasets(&context.storage).await?;
     let date = context.now.0.chars().take("YYYY-MM-DD".len()).collect();
     let mut basis = NewBasis::new(date, &dataset.name, &context.storage.salt().await?);
-    for row in context.datasets.iter().filter(|row| !withdrawn.contains(&row.name)) {
+    for row in context.datasets.iter().filter(|row| !context.withdrawn.contains(&row.name)) {
         let is_main = row.name == dataset.name;
         if is_main || access::has_files_among(row, paths) {
             let version = version_of_rows(context, row);

@@ -3,7 +3,7 @@
 //! The state database is opened without a lock, even while the daemon runs, because every change is a single
 //! transaction. The *consent state* holds the stewards' keys and decisions, and the pinned keys of other agencies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
@@ -72,6 +72,8 @@ pub struct CommandContext {
     pub storage: Storage,
     pub consent: Consent,
     pub datasets: Vec<DatasetRow>,
+    /// The names of the datasets that were withdrawn when the command started.
+    pub withdrawn: BTreeSet<String>,
     pub ledger: BudgetLedger,
     pub now: Now,
     /// The problem with the system clock and its remedy, if any.
@@ -119,6 +121,7 @@ impl CommandContext {
         Ok(Self {
             consent: storage.consent().await?,
             datasets: storage.datasets().await?,
+            withdrawn: storage.withdrawn().await?.into_keys().collect(),
             ledger: BudgetLedger::replay(&storage.ledger_entries().await?)?,
             now,
             clock_problem,
