@@ -11,11 +11,10 @@ use serde::{Deserialize, Serialize};
 use tributary_daemon::data_dir::file_modes::create_private_dir;
 use tributary_value::number::format_thousands;
 
-use super::inputs::Inputs;
 use super::problem::{BROKEN_EXPORT, EXCESS_ROWS, Effect, Fix, Problem};
+use super::subject::Subject;
 use crate::datasets::usable::{self, MIN_LOSS};
 use crate::datasets::version::SourceStamp;
-use crate::state::storage::DatasetRow;
 
 /// The folder in the data directory with a file for each dataset.
 const FOLDER: &str = "row-baselines";
@@ -52,12 +51,12 @@ struct Baseline {
 impl Size {
     /// Describes a table with `rows` rows, whose files have the stamp `source`, and which has these other `problems`.
     pub(super) fn new(
-        (inputs, row): (&Inputs, &DatasetRow),
+        Subject { row, terms, .. }: &Subject<'_>,
         (source, problems): (SourceStamp, &[Problem]),
         rows: u64,
         is_explained: bool,
     ) -> Self {
-        let settings = (&row.source.mapping, &row.source.key, inputs.ledger.open_filter(&row.name));
+        let settings = (&row.source.mapping, &row.source.key, &terms.filter);
         let settings = format!("{settings:?}");
         let selection =
             tributary_secagg::hash("tributary/row-selection/v1", &[settings.as_bytes()]);

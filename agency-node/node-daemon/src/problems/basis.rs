@@ -6,12 +6,10 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_data::source::TransactionLog;
 
-use super::inputs::Inputs;
 use super::source::is_database;
-use crate::datasets::codebooks;
+use super::subject::Subject;
 use crate::datasets::converted::Conversion;
 use crate::datasets::version::SourceStamp;
-use crate::state::storage::DatasetRow;
 
 /// The most files that a view inspects, and the most bytes that it reads, instead of leaving that to the daemon.
 const MAX_FILES_FOR_VIEW: usize = 256;
@@ -29,13 +27,13 @@ pub(super) struct Basis {
 
 impl Basis {
     /// Inspects all of a dataset's files.
-    pub(super) fn new(inputs: &Inputs, row: &DatasetRow) -> Self {
-        Self::with_limit(inputs, row, usize::MAX)
+    pub(super) fn new(subject: &Subject<'_>) -> Self {
+        Self::with_limit(subject, usize::MAX)
     }
 
     /// Like [`Basis::new`], but gives up on a large folder.
-    pub(super) fn for_view(inputs: &Inputs, row: &DatasetRow) -> Self {
-        Self::with_limit(inputs, row, MAX_FILES_FOR_VIEW)
+    pub(super) fn for_view(subject: &Subject<'_>) -> Self {
+        Self::with_limit(subject, MAX_FILES_FOR_VIEW)
     }
 
     /// Whether this result of [`Basis::for_view`] shows no change since `earlier`.
@@ -52,38 +50,15 @@ impl Basis {
             && self.source.bytes <= MAX_BYTES_FOR_VIEW
     }
 
-    fn with_limit(inputs: &Inputs, row: &DatasetRow, max_files: usize) -> Self {
-        let (name, ledger, path) = (row.name.as_str(), &inputs.ledger, Path::new(&row.path));
-        let budgets = inputs.datasets.iter().map(|other| {
-            let name = &other.name;
-            // The remaining datasets report the identifiers that they share with a withdrawn one.
-            let is_withdrawn = inputs.withdrawn.contains(name);
-            (ledger.account_name(name), ledger.is_stated_separate(name), is_withdrawn)
-        });
-        // Records that are stated to be new are compared with those of the other budgets.
-        let compared = inputs.with_other_budget(name).filter(|_| ledger.is_stated_separate(name));
-        let read = Vec::from_iter(compared.chain([row]));
-        let registrations = read.iter().map(|row| {
-            let (card, is_withdrawn) =
-                (inputs.cards.get(&row.name), inputs.withdrawn.contains(&row.name));
-            (&row.path, &row.source.kind, &row.source.mapping, card, is_withdrawn)
-        });
-        let codebook = std::fs::read_to_string(codebooks::path(inputs.dir.path(), name)).ok();
-        let settings = format!(
-            "{:?}",
-            (
-                (Vec::from_iter(registrations), row.declared_records, codebook),
-                (inputs.person_column(name), inputs.protects_persons(name)),
-                (ledger.date_rule(name), ledger.periods(name), Vec::from_iter(budgets)),
-                (inputs.last_command, inputs.code_targets(name)),
-                // The source's stamp does not cover the folders above it.
-                TransactionLog::find_enclosing(path),
-            )
-        );
+    fn with_limit(subject: &Subject<'_>, max_files: usize) -> Self {
+        let path = Path::new(&subject.row.path);
+        // The source's stamp does not cover the folders above it.
+        let settings =
+            format!("{:?}", (subject.describe_settings(), TransactionLog::find_enclosing(path)));
         let settings = tributary_secagg::hash("tributary/problems/v1", &[settings.as_bytes()]);
         let mut source = SourceStamp::default();
-        read.iter().for_each(|row| source.add_tree(Path::new(&row.path), max_files));
-        let has_database = read.into_iter().any(is_database);
+        subject.tables().for_each(|row| source.add_tree(Path::new(&row.path), max_files));
+        let has_database = subject.tables().any(is_database);
         if let Some(documents) = Conversion::find_documents(path) {
             source.add_tree(&documents, max_files);
         }
@@ -96,6 +71,12 @@ mod tests {
     use super::*;
     use crate::budget_ledger::BudgetLimit;
     use crate::fixtures::steward::node_with_pending_job;
+    use crate::problems::Inputs;
+    use crate::state::storage::DatasetRow;
+
+    fn basis(inputs: &Inputs, row: &DatasetRow) -> Basis {
+        Basis::new(&Subject::new(inputs, row))
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_basis_follows_a_compared_dataset_and_a_log_above_the_folder() {
@@ -109,9 +90,9 @@ mod tests {
         inputs.ledger.register("new", BudgetLimit::new(1.0, 1e-6).unwrap(), at, &identity).unwrap();
         inputs.ledger.state_separate("new", "ada", at, &identity).unwrap();
         inputs.datasets.push(new.clone());
-        let mut last = Basis::new(&inputs, &new);
+        let mut last = basis(&inputs, &new);
         let mut has_changed = |inputs: &Inputs| {
-            let earlier = std::mem::replace(&mut last, Basis::new(inputs, &new));
+            let earlier = std::mem::replace(&mut last, basis(inputs, &new));
             earlier != last
         };
         assert!(!has_changed(&inputs));
@@ -123,8 +104,8 @@ mod tests {
         std::fs::create_dir(root.path().join("table/_delta_log")).unwrap();
         assert!(has_changed(&inputs), "a transaction log");
 
-        let before = Basis::new(&inputs, &inputs.datasets[0]);
+        let before = basis(&inputs, &inputs.datasets[0]);
         inputs.withdrawn.insert("new".into());
-        assert!(before != Basis::new(&inputs, &inputs.datasets[0]), "the new one's withdrawal");
+        assert!(before != basis(&inputs, &inputs.datasets[0]), "the new one's withdrawal");
     }
 }

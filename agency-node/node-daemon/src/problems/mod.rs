@@ -19,6 +19,7 @@ mod schedule;
 mod source;
 mod standing;
 mod stored;
+mod subject;
 #[cfg(test)]
 mod tests;
 pub mod units;
@@ -40,6 +41,7 @@ pub use self::problem::{
 };
 pub(crate) use self::schedule::{Intervals, Schedule};
 pub use self::stored::{Findings, Remark, Stored};
+use self::subject::Subject;
 pub use self::values::describe_target_remedy;
 pub(crate) use self::waits::find_stoppage;
 use crate::datasets::records::postgres;
@@ -63,7 +65,8 @@ impl OpenProblems {
         let inputs = Inputs::load(storage).await?;
         let mut stored = Stored::read(inputs.dir.path()).datasets;
         let find = |row: &DatasetRow| {
-            (row.name.clone(), pass::bring_up_to_date(&inputs, row, stored.remove(&row.name)))
+            let subject = Subject::new(&inputs, row);
+            (row.name.clone(), pass::bring_up_to_date(&subject, stored.remove(&row.name)))
         };
         let datasets = inputs.offered().map(find).collect();
         let list = Self::from_findings(&inputs, storage, datasets).await?;
@@ -118,7 +121,8 @@ pub fn examine(inputs: &Inputs, row: &DatasetRow) -> (Findings, Option<Conforman
         )));
         return (findings, None);
     }
-    let (findings, conformance) = pass::run(inputs, row, Basis::new(inputs, row));
+    let subject = Subject::new(inputs, row);
+    let (findings, conformance) = pass::run(&subject, Basis::new(&subject));
     if inputs.datasets.contains(row) {
         // The command shows the findings anyway, and other checks report a disk that cannot be written.
         _ = Stored::save_findings(data_dir, &row.name, findings.clone());

@@ -10,6 +10,7 @@ use super::basis::Basis;
 use super::inputs::Inputs;
 use super::problem::UNREADABLE_SOURCE;
 use super::stored::{Findings, Stored};
+use super::subject::Subject;
 use super::{pass, priority, source};
 use crate::datasets::sources::{ReadCounts, database_turn};
 use crate::state::storage::DatasetRow;
@@ -84,7 +85,8 @@ impl Schedule {
         /// Only one large pass holds memory and a core at a time.
         static TURN: Mutex<()> = Mutex::new(());
         let (start, data_dir) = (Instant::now(), inputs.dir.path());
-        let basis = Basis::new(inputs, row);
+        let subject = Subject::new(inputs, row);
+        let basis = Basis::new(&subject);
         let inspection = start.elapsed();
         // A job's snapshot may show that a database has changed, and it updates the first months of a dataset with
         // periods. The pass over any other dataset would only repeat its findings.
@@ -110,9 +112,9 @@ impl Schedule {
                 if is_idle && basis.has_database { (self.probes + 1) % PROBES_PER_PASS } else { 0 };
             let (start, settings) = (Instant::now(), basis.settings.clone());
             let is_full = self.probes == 0 && row.declared_records <= MAX_RECORDS_PER_NODE;
-            let run_pass = || pass::run(inputs, row, basis.clone()).0;
+            let run_pass = || pass::run(&subject, basis.clone()).0;
             let (findings, idle) = if !is_full {
-                (probe(inputs, row, basis, stored), Duration::ZERO)
+                (probe(&subject, basis, stored), Duration::ZERO)
             } else if is_quick || basis.has_database {
                 // A job may be waiting for the database's turn.
                 (run_pass(), Duration::ZERO)
@@ -183,11 +185,12 @@ impl Schedule {
 
 /// Only opens a source, and keeps the earlier findings about its rows. The identifiers of a table that is declared too large
 /// for training may not fit into the daemon's memory.
-fn probe(inputs: &Inputs, row: &DatasetRow, basis: Basis, stored: Option<Findings>) -> Findings {
+fn probe(subject: &Subject<'_>, basis: Basis, stored: Option<Findings>) -> Findings {
+    let row = subject.row;
     let mut earlier = stored.unwrap_or_default();
     earlier.is_outdated |= earlier.basis != basis;
     earlier.problems.retain(|problem| problem.code != UNREADABLE_SOURCE);
-    let mut findings = pass::skim(inputs, row, Findings { basis, ..earlier });
+    let mut findings = pass::skim(subject, Findings { basis, ..earlier });
     let read_first_row = || {
         let mut table = row.records().map_err(anyhow::Error::msg)?.open()?;
         table.select(&[])?;
@@ -275,7 +278,8 @@ mod tests {
     async fn inspections_are_frequent_only_when_a_pass_may_follow() {
         let (_root, dir, _) = node_with_pending_job().await;
         let inputs = Inputs::load(&dir.storage().await.unwrap()).await.unwrap();
-        let (basis, ended) = (Basis::new(&inputs, &inputs.datasets[0]), Instant::now());
+        let (basis, ended) =
+            (Basis::new(&Subject::new(&inputs, &inputs.datasets[0])), Instant::now());
         let pause = |rest, settings: &str| {
             let (settings, reads) = (settings.to_owned(), ReadCounts::default());
             let schedule = Schedule {
@@ -296,7 +300,7 @@ mod tests {
         let inputs = Inputs::load(&dir.storage().await.unwrap()).await.unwrap();
         let rewrites = Vec::from_iter((0..3600).map(|length| {
             std::fs::write(&inputs.datasets[0].path, "x".repeat(length)).unwrap();
-            Basis::new(&inputs, &inputs.datasets[0])
+            Basis::new(&Subject::new(&inputs, &inputs.datasets[0]))
         }));
         let (none, never) = (ReadCounts::default(), Duration::MAX);
         let unchanged = |_| (rewrites[0].clone(), none);

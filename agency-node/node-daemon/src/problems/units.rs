@@ -29,6 +29,24 @@ pub struct Examined {
     pub problems: Vec<Problem>,
 }
 
+/// What a dataset's budget and the federation's codebook say about its units.
+#[derive(Debug)]
+pub struct Terms {
+    unit: Option<ProtectedUnit>,
+    /// The restriction to all open periods, if the dataset has periods.
+    pub(super) filter: Option<PeriodFilter>,
+    /// The key that the received codebook proposes.
+    codebook_key: Option<String>,
+}
+
+/// A dataset with another budget, whose records are stated to be other ones.
+pub struct Compared<'a> {
+    pub(super) row: &'a DatasetRow,
+    pub(super) is_withdrawn: bool,
+    /// Whether the statement is about the examined dataset, and not about this one.
+    pub(super) is_earlier: bool,
+}
+
 /// What the problems of one dataset are judged by.
 struct Judge<'a> {
     name: &'a str,
@@ -38,19 +56,54 @@ struct Judge<'a> {
     problems: Vec<Problem>,
 }
 
+impl Terms {
+    /// Looks up the terms of the dataset `name`.
+    pub fn new(data_dir: &Path, name: &str, ledger: &BudgetLedger) -> Self {
+        Self {
+            unit: ledger.status(name).map(|status| status.unit),
+            filter: ledger.open_filter(name),
+            codebook_key: codebooks::received(data_dir, name).and_then(|codebook| codebook.key),
+        }
+    }
+}
+
+impl<'a> Compared<'a> {
+    /// Returns those of the `registered` datasets that must share no identifier with the dataset `name`.
+    pub fn list(
+        name: &str,
+        registered: &'a [DatasetRow],
+        withdrawn: &BTreeSet<String>,
+        ledger: &BudgetLedger,
+    ) -> Vec<Self> {
+        let compare = |row: &'a DatasetRow| {
+            let is_withdrawn = withdrawn.contains(&row.name);
+            let is_earlier = ledger.is_stated_separate(name);
+            // A withdrawn dataset has no problems of its own, so the remaining one reports what they share.
+            let is_stated = is_earlier || (is_withdrawn && ledger.is_stated_separate(&row.name));
+            let has_other_budget = ledger.account_name(&row.name) != ledger.account_name(name);
+            (is_stated && has_other_budget).then_some(Self { row, is_withdrawn, is_earlier })
+        };
+        registered.iter().filter_map(compare).collect()
+    }
+
+    /// Returns the dataset, unless its table may no longer be read.
+    pub(super) fn readable(&self) -> Option<&DatasetRow> {
+        Some(self.row).filter(|_| !self.is_withdrawn)
+    }
+}
+
 /// Reads a dataset as a job on all its open periods would, but stores nothing.
 pub fn examine(
     data_dir: &Path,
     row: &DatasetRow,
     records: &Records,
-    ledger: &BudgetLedger,
+    terms: &Terms,
 ) -> Result<Examined, DataError> {
-    let (name, filter) = (row.name.as_str(), ledger.open_filter(&row.name));
-    let unit = ledger.status(name).map(|status| status.unit);
+    let (name, filter, unit) = (row.name.as_str(), &terms.filter, terms.unit);
     if unit == Some(ProtectedUnit::Person) {
         records.mapping().check_no_versions()?;
     }
-    let proposed = find_proposed_key(data_dir, row, records);
+    let proposed = find_proposed_key(terms, row, records);
     let records = records.clone().with_confirmed_key(row.source.key.clone().or(proposed.clone()));
     let identifier = records.mapping().identifier(filter.as_ref());
     let (records, counts) = records.count_units(filter.as_ref())?;
@@ -62,7 +115,7 @@ pub fn examine(
         if matches!(unit, Some(ProtectedUnit::Record | ProtectedUnit::Window)) {
             judge.judge_watched_key(identifier);
         }
-        if let Some(filter) = &filter
+        if let Some(filter) = filter
             && FirstMonthList::new(data_dir, name).has_gap(&filter.budget)?
         {
             judge.add_gap();
@@ -80,11 +133,11 @@ pub fn examine(
 }
 
 /// Returns the codebook's key if the table has that column, and the agency has stated nothing about it. Its repeats matter too.
-fn find_proposed_key(data_dir: &Path, row: &DatasetRow, records: &Records) -> Option<String> {
+fn find_proposed_key(terms: &Terms, row: &DatasetRow, records: &Records) -> Option<String> {
     let is_open = row.source.key.is_none()
         && row.source.person.is_none()
         && records.mapping().key_rule().is_none();
-    let key = codebooks::received(data_dir, &row.name)?.key.filter(|_| is_open)?;
+    let key = terms.codebook_key.clone().filter(|_| is_open)?;
     records.mapping().check_person(&key).ok()?;
     records.check_columns(std::slice::from_ref(&key)).ok().map(|()| key)
 }
@@ -100,23 +153,18 @@ impl Examined {
 }
 
 /// Finds the identifiers that a dataset with `--new-records` shares with the datasets of other budgets. The table of a
-/// `withdrawn` dataset may not be read, but its budget is still spent, so its stored list counts.
+/// withdrawn dataset may not be read, but its budget is still spent, so its stored list counts.
 pub fn find_known(
     data_dir: &Path,
     (row, records): (&DatasetRow, &Records),
-    (registered, withdrawn): (&[DatasetRow], &BTreeSet<String>),
-    ledger: &BudgetLedger,
+    compared: &[Compared<'_>],
 ) -> Vec<Problem> {
     let name = &row.name;
     let list = FirstMonthList::new(data_dir, name);
-    let compare = |other: &DatasetRow| {
-        let is_withdrawn = withdrawn.contains(&other.name);
-        // A withdrawn dataset has no problems of its own, so the remaining one reports what they share.
-        let new = [Some(name), is_withdrawn.then_some(&other.name)];
-        let new = new.into_iter().flatten().find(|name| ledger.is_stated_separate(name))?;
-        let (known, column) = count_known(data_dir, (row, records), other, is_withdrawn)?;
-        let (known, other) = (format_thousands(known), &other.name);
-        let earlier = if new == name { other } else { name };
+    let compare = |compared: &Compared<'_>| {
+        let (known, column) = count_known(data_dir, (row, records), compared)?;
+        let (known, other) = (format_thousands(known), &compared.row.name);
+        let (new, earlier) = if compared.is_earlier { (name, other) } else { (other, name) };
         let message = format!(
             "{new} has its own budget for new records, but {known} of its values of {column} are known from {earlier}, so these \
              would have two budgets"
@@ -127,25 +175,22 @@ pub fn find_known(
         );
         Some(Problem::new("known_identifiers", name, Effect::FalseEpsilon, message, remedy))
     };
-    let has_other_budget =
-        |other: &&DatasetRow| ledger.account_name(&other.name) != ledger.account_name(name);
-    registered
+    compared
         .iter()
-        .filter(has_other_budget)
-        .filter(|other| list.is_unrelated_to(&other.name).ok() != Some(true))
+        .filter(|other| list.is_unrelated_to(&other.row.name).ok() != Some(true))
         .filter_map(compare)
         .collect()
 }
 
-/// Returns the number of a dataset's identifiers that `other` has or had, and their column, if there are any.
+/// Returns the number of a dataset's identifiers that the `compared` one has or had, and their column, if there are any.
 fn count_known(
     data_dir: &Path,
     (row, records): (&DatasetRow, &Records),
-    other: &DatasetRow,
-    is_withdrawn: bool,
+    compared: &Compared<'_>,
 ) -> Option<(u64, String)> {
+    let other = compared.row;
     let list = FirstMonthList::new(data_dir, &other.name);
-    let table = other.records().ok().filter(|_| !is_withdrawn);
+    let table = compared.readable().and_then(|other| other.records().ok());
     let of_table = table.as_ref().and_then(|theirs| {
         let rule = theirs.mapping().identifier_rule();
         let person = other.source.person.as_ref().or(row.source.person.as_ref());

@@ -99,9 +99,8 @@ impl PeriodAction {
             let records = row.records().map_err(anyhow::Error::msg)?;
             let others = storage.datasets().await?;
             let withdrawn = storage.withdrawn().await?.into_keys().collect();
-            if let Some(problem) =
-                units::find_known(dir.path(), (row, &records), (&others, &withdrawn), &trial)
-                    .first()
+            let compared = units::Compared::list(name, &others, &withdrawn, &trial);
+            if let Some(problem) = units::find_known(dir.path(), (row, &records), &compared).first()
             {
                 bail!("{}: {}; nothing was changed", problem.message, problem.remedy);
             }
@@ -312,7 +311,8 @@ fn print_counts(
     ledger: &BudgetLedger,
 ) -> anyhow::Result<units::Examined> {
     let records = row.records().map_err(anyhow::Error::msg)?;
-    let examined = units::examine(dir.path(), row, &records, ledger)
+    let terms = units::Terms::new(dir.path(), &row.name, ledger);
+    let examined = units::examine(dir.path(), row, &records, &terms)
         .with_context(|| format!("the dates of {} cannot be read", row.name))?;
     println!(
         "{}",

@@ -36,7 +36,8 @@ pub(super) async fn state_separate(dir: &DataDir, name: &str) -> anyhow::Result<
     let withdrawn = storage.withdrawn().await?.into_keys().collect();
     let row = context::find_dataset(&rows, name)?;
     let records = row.records().map_err(anyhow::Error::msg)?;
-    for problem in units::find_known(dir.path(), (row, &records), (&rows, &withdrawn), &ledger) {
+    let compared = units::Compared::list(name, &rows, &withdrawn, &ledger);
+    for problem in units::find_known(dir.path(), (row, &records), &compared) {
         warning!("dataset_registration", "{}: {}", problem.message, problem.remedy).emit();
     }
     Ok(())

@@ -71,9 +71,8 @@ pub(crate) async fn relocate(dir: &DataDir, name: &str, path: &Path) -> anyhow::
         warning!("dataset_registration", "{remark}").emit();
     }
     let withdrawn = storage.withdrawn().await?.into_keys().collect();
-    for problem in
-        units::find_known(dir.path(), (&row, &records), (&registered, &withdrawn), &ledger)
-    {
+    let compared = units::Compared::list(name, &registered, &withdrawn, &ledger);
+    for problem in units::find_known(dir.path(), (&row, &records), &compared) {
         warning!("dataset_registration", "{}: {}", problem.message, problem.remedy).emit();
     }
     // A refusal would leave no remedy, because the format can be detected again only at a path that exists.

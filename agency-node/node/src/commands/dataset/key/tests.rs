@@ -114,11 +114,12 @@ impl Node {
         let (row, ledger) = (self.row(name).await, self.ledger().await);
         let (records, all) =
             (row.records().unwrap(), self.dir.storage().await.unwrap().datasets().await.unwrap());
+        let terms = units::Terms::new(self.dir.path(), name, &ledger);
         let mut problems =
-            units::examine(self.dir.path(), &row, &records, &ledger).unwrap().problems;
+            units::examine(self.dir.path(), &row, &records, &terms).unwrap().problems;
         let withdrawn = self.dir.storage().await.unwrap().withdrawn().await.unwrap();
-        let others = (all.as_slice(), &withdrawn.into_keys().collect());
-        problems.extend(units::find_known(self.dir.path(), (&row, &records), others, &ledger));
+        let others = units::Compared::list(name, &all, &withdrawn.into_keys().collect(), &ledger);
+        problems.extend(units::find_known(self.dir.path(), (&row, &records), &others));
         problems.into_iter().map(|problem| problem.code).collect()
     }
 }
