@@ -95,7 +95,7 @@ impl JobStatus {
         })
     }
 
-    /// Also lists the agencies that would still defer the job if it were resumed.
+    /// Also lists the agencies that would still defer or miss the job if it were resumed.
     fn waits_on_hold(&self) -> Vec<Wait> {
         let cause = match self.pause_reason {
             _ if is_detached(&self.submitter) => Cause::SubmitterLeft,
@@ -105,7 +105,10 @@ impl JobStatus {
             Some(PauseReason::CutAnswers) => Cause::CutAnswers,
             _ => Cause::Held,
         };
-        [vec![wait(cause, &[])], group(self.deferral_causes())].concat()
+        let mut causes = self.deferral_causes();
+        causes.extend(self.missing.iter().map(|name| (name, Cause::Connection)));
+        causes.extend(self.revoked.iter().map(|name| (name, Cause::AgencyRevoked)));
+        [vec![wait(cause, &[])], group(causes)].concat()
     }
 
     fn wait_in_queue(&self) -> Wait {
@@ -248,6 +251,21 @@ mod tests {
         assert_eq!(waits, expected.map(|(cause, names)| (cause, names.to_owned())));
         assert!(!serde_json::to_string(&summary).unwrap().contains("secret"));
         assert_eq!((summary.remaining_seconds, summary.slowest), (None, None));
+    }
+
+    #[test]
+    fn held_job_also_lists_what_it_would_wait_for() {
+        let summary = summary(&[&json!({
+            "held": true,
+            "missing": ["doe", "ed"],
+            "deferrals": [{"agency": "nih", "refusal": "not-approved", "text": ""}],
+        })]);
+        let expected = [
+            wait(Cause::Held, &[]),
+            wait(Cause::Approval, &["nih".into()]),
+            wait(Cause::Connection, &["doe".into(), "ed".into()]),
+        ];
+        assert_eq!((summary.waits, summary.stands_still), (expected.into(), false));
     }
 
     #[test]
