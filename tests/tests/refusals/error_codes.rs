@@ -86,7 +86,7 @@ fn a_request_under_an_ended_or_unrelated_study_or_project_is_refused() {
     for (scope, cause) in [
         (["--study", &study], "has ended"),
         (["--project", "toys"], "has ended"),
-        (["--project", "cars"], "project cars"),
+        (["--project", "cars"], "project cars covers only car, and not toy"),
     ] {
         for request in
             [&["query", "SELECT COUNT(*) FROM toy"][..], &["job", "new", "toy", "--target", "y"]]

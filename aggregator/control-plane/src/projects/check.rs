@@ -94,11 +94,11 @@ async fn covering_project(
     let status = status(view, name).await?;
     let project = &status.project;
     status.check_open().map_err(|error| OperationError::Refused(error.text))?;
-    if !project.datasets.iter().any(|covered| covered == dataset) {
-        let covered = project.datasets.join(", ");
-        let problem = format!("project {name} covers only {covered}");
-        return Err(OperationError::InvalidField { field: "dataset", problem, option: None });
-    }
+    status.check_covers(dataset, []).map_err(|error| OperationError::InvalidField {
+        field: "dataset",
+        problem: error.text,
+        option: None,
+    })?;
     if let Some(other) = agencies.iter().find(|agency| !project.covers(agency, dataset)) {
         let problem = format!(
             "{other} is not in project {name}; `tributary project show {name}` lists its agencies"

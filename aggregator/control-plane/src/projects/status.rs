@@ -50,6 +50,31 @@ impl ProjectStatus {
         Err(ErrorCode::Refused.error(problem))
     }
 
+    /// Checks that the project covers a dataset, at one of the `offering` agencies if any are given.
+    ///
+    /// # Errors
+    /// If it does not.
+    pub fn check_covers<'a>(
+        &self,
+        dataset: &str,
+        offering: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), CodedError> {
+        let (name, project) = (self.name(), &self.project);
+        let mut offering = offering.into_iter().peekable();
+        let problem = if !project.datasets.iter().any(|covered| covered == dataset) {
+            format!("project {name} covers only {}, and not {dataset}", project.datasets.join(", "))
+        } else if offering.peek().is_some()
+            && !offering.any(|agency| project.covers(agency, dataset))
+        {
+            format!("project {name} has none of the agencies that offer {dataset}")
+        } else {
+            return Ok(());
+        };
+        Err(ErrorCode::Refused.error(format!(
+            "{problem}; `tributary project show {name}` lists its datasets and agencies"
+        )))
+    }
+
     /// Returns why an agency does not participate in the project with a dataset, or `None` if it has joined.
     pub fn exclusion_reason(&self, agency: &str, dataset: &str) -> Option<String> {
         let charters = self.charters.iter().filter(|charter| charter.study.dataset == dataset);

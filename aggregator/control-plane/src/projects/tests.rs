@@ -77,6 +77,13 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
     join(&store, "cardio", &["nih"]).await;
     let status = status(&View::unrestricted(&store), "cardio").await.unwrap();
     assert_eq!(status.exclusion_reason("nih", "flights"), None);
+    let refusal = |dataset, offering: &[&str]| {
+        status.check_covers(dataset, offering.iter().copied()).err().map(|error| error.text)
+    };
+    assert_eq!(refusal("flights", &[]), None);
+    assert!(
+        refusal("other", &[]).unwrap().contains(", and not other; `tributary project show cardio`")
+    );
     assert_eq!(status.exclusion_reason("va", "flights").unwrap(), "it is not in project cardio");
     assert!(status.summary().starts_with("flights joined by 1 of 1"), "{status:?}");
     assert_eq!(

@@ -141,6 +141,7 @@ impl PreparedQuery {
         let dataset = dataset.ok_or_else(|| unknown_table_error(table, catalogue))?;
         if let Some(project) = project {
             project.check_open()?;
+            project.check_covers(&dataset, entries.iter().map(|entry| entry.agency()))?;
         }
         if let Some(study) = study {
             study.check_usable_for(table)?;

@@ -274,12 +274,10 @@ impl<'a> Scope<'a> {
         offered_columns(self.entries, dataset)?;
         if let Some(project) = self.project {
             project.check_open()?;
-            if !dataset_entries(self.entries, dataset).any(|entry| self.covers(entry)) {
-                let name = project.name();
-                return Err(ErrorCode::Refused.error(format!(
-                    "project {name} does not cover {dataset} at any agency that offers it; `tributary project show {name}` lists its datasets and agencies"
-                )));
-            }
+            let offers = Vec::from_iter(dataset_entries(self.entries, dataset));
+            // The catalogue's spelling of the name counts.
+            let dataset = offers.first().map_or(dataset, |entry| entry.report.dataset.as_str());
+            project.check_covers(dataset, offers.iter().map(|entry| entry.agency()))?;
         }
         self.named_study().map_or(Ok(()), |study| study.check_usable_for(dataset))
     }
