@@ -1,5 +1,8 @@
 """Runs the study notebook ``federation.ipynb`` in a Jupyter kernel: on synthetic tables, and against real daemons.
 
+Real nodes take no seed, so nothing that depends on their noise is asserted. The estimates come from the same steps on the
+nodes' tables, with seeded noise.
+
 ``TRIBUTARY_PAPER`` names a folder that receives a copy of the notebook's results.
 """
 
@@ -28,6 +31,19 @@ assert rehearsed["table1"].quartiles[keys].equals(results["table1"].quartiles[ke
 assert {"cohort", "persons", "deaths"} <= set(rehearsed["flow"].columns) & set(results["flow"].columns)
 """
 
+#: A further cell, which repeats the analyses at their epsilons with a seed.
+SEEDED = """
+import functools
+
+class Seeded:
+    def __getattr__(self, verb):
+        return functools.partial(getattr(tributary.local(os.environ["TEST_TABLES"]), verb), seed=1)
+
+Path("seeded").mkdir()
+for step in (table1, rates, curves, adjusted, subgroups):
+    step(Seeded()).save(f"seeded/{step.__name__}.json")
+"""
+
 
 class Notebook(unittest.TestCase):
     def test_it_is_stored_without_outputs(self):
@@ -41,7 +57,9 @@ class Notebook(unittest.TestCase):
             paper = Path(folder, "paper")
             if copy := os.environ.get("TRIBUTARY_PAPER"):
                 shutil.copytree(paper, copy, dirs_exist_ok=True)
-            self.check_estimates({file.stem: json.loads(file.read_text()) for file in paper.glob("*.json")})
+            real, seeded = read_results(paper), read_results(Path(folder, "seeded"))
+            self.assertEqual(real.keys(), seeded.keys())
+            self.check_estimates(seeded)
             self.assertIn("age, median (Q1 to Q3)", (paper / "table1.md").read_text())
             for name in ("curves.svg", "adjusted.svg", "subgroups.svg"):
                 self.assertTrue(ElementTree.parse(paper / name).getroot().tag.endswith("svg"))
@@ -53,7 +71,7 @@ class Notebook(unittest.TestCase):
         self.assertTrue(3 < spent <= 4, spent)
 
     def check_estimates(self, results):
-        """Compares with R's estimates on the pooled rows. The noise has no seed, so the margins are wide."""
+        """Compares with R's estimates on the pooled rows."""
         medians = {(row["column"], row["group"]): row["median"] for row in results["table1"]["quartiles"]}
         self.assertAlmostEqual(medians["age", "control"]["estimate"], 53, delta=2)
         self.assertAlmostEqual(medians["bmi", "NAFLD"]["estimate"], 33, delta=3)
@@ -67,11 +85,15 @@ class Notebook(unittest.TestCase):
             self.assertAlmostEqual(term["estimate"], math.log(ratio), delta=5 * term["std_error"])
 
 
+def read_results(folder):
+    return {file.stem: json.loads(file.read_text()) for file in folder.glob("*.json")}
+
+
 def execute(folder):
     """Runs the notebook with ``folder`` as its working directory, and returns each cell's last output."""
     notebook = nbformat.read(NOTEBOOK, 4)
     nbformat.validate(notebook)
-    notebook["cells"].append(nbformat.v4.new_code_cell(COMPARISON))
+    notebook["cells"] += [nbformat.v4.new_code_cell(source) for source in (COMPARISON, SEEDED)]
     NotebookClient(
         notebook, timeout=300, resources={"metadata": {"path": folder}}
     ).execute()
