@@ -3,6 +3,7 @@
 import contextlib
 import importlib.util
 import io
+import itertools
 import json
 import tempfile
 import unittest
@@ -37,6 +38,15 @@ class Corpora(unittest.TestCase):
             for member, text in members.items():
                 archive.writestr(member, text.encode("latin-1"))
 
+    def write_vaers(self, symptom_rows: list[str]) -> None:
+        """Every year gets three reports, and these rows under the published header of 11 columns."""
+        header = "VAERS_ID," + ",".join(f"SYMPTOM{number},SYMPTOMVERSION{number}" for number in range(1, 6))
+        symptoms = "\r\n".join([header, *symptom_rows, ""])
+        for year, source in vaers.SOURCES.items():
+            reports = "VAERS_ID,STATE,SYMPTOM_TEXT,DIED,L_THREAT,ER_VISIT,HOSPITAL,DISABLE,RECOVD,NUMDAYS\n"
+            reports += f"01,WI,Rash,,Y,,Y,,N,8\n02,TX,Fever {year},,,Y,,,U,\n03,PR,Cough,,,,,,Y,0\n"
+            self.write_zip(source.name, {f"{year}VAERSDATA.csv": reports, f"{year}VAERSSYMPTOMS.csv": symptoms})
+
     def build(self, corpus: str, name: str = "") -> pandas.DataFrame:
         with contextlib.redirect_stdout(io.StringIO()) as output:
             main([corpus, "--out", str(self.folder / "out"), "--from", *map(str, self.folder.iterdir())])
@@ -61,14 +71,23 @@ class Corpora(unittest.TestCase):
         self.assertEqual(table[table["split"] != "train"].to_numpy().tolist(), [["wv", "Slip 50", "ankle", "validation"]])
 
     def test_vaers_joins_the_symptoms_and_keeps_unknown_outcomes_missing(self) -> None:
-        for year, source in vaers.SOURCES.items():
-            reports = "VAERS_ID,STATE,SYMPTOM_TEXT,DIED,L_THREAT,ER_VISIT,HOSPITAL,DISABLE,RECOVD,NUMDAYS\n"
-            reports += f"01,WI,Rash,,Y,,Y,,N,8\n02,TX,Fever {year},,,Y,,,U,\n03,PR,Cough,,,,,,Y,0\n"
-            symptoms = "VAERS_ID,SYMPTOM1,SYMPTOM2,SYMPTOM3,SYMPTOM4,SYMPTOM5\n01,F,B,C,D,E\n01,A,,,,\n"
-            self.write_zip(source.name, {f"{year}VAERSDATA.csv": reports, f"{year}VAERSSYMPTOMS.csv": symptoms})
+        self.write_vaers(["01,F,8.1,B,8.1,C,8.1,D,8.1,E,8.1", "01,A,8.1,,,,,,,,"])
         rows = self.build("vaers").to_csv(index=False).splitlines()
         self.assertEqual(rows[1:3], ["1,wi,1990,Rash,A|B|C|D|E|F,1,1,0,0,1,1", "2,tx,1990,Fever 1990,,0,0,0,1,,"])
         self.assertEqual(len(rows), 2 + len(vaers.SOURCES))
+
+    def test_vaers_keeps_the_symptoms_of_rows_with_3_or_13_fields(self) -> None:
+        regular, short, long = '01,"B, mild",8.1,,,,,,,,', "01,A,8.1", "02,C,8.1,D,8.1,E,8.1,F,8.1,G,8.1,,"
+        # pandas treats a long first row differently from a later one.
+        for rows in itertools.permutations([regular, short, long]):
+            with self.subTest(rows=rows):
+                self.write_vaers(list(rows))
+                self.assertEqual(self.build("vaers")["symptoms"].tolist()[:2], ["A|B, mild", "C|D|E|F|G"])
+
+    def test_vaers_refuses_a_value_in_a_surplus_field(self) -> None:
+        self.write_vaers(["01,A,8.1,,,,,,,,", "", "02,B,8.1,,,,,,,,,,C"])
+        with self.assertRaisesRegex(SystemExit, "line 4 of 1990VAERSSYMPTOMS.csv in .*1990VAERSData.zip has a value beyond the header's 11"):
+            self.build("vaers")
 
     def test_no_title_of_an_announcement_reveals_its_code(self) -> None:
         job = {"position_title": "Nurse 0610 II", "agency": "Clinic", "subagency": None, "appointment_type": "Term"}

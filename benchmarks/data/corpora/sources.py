@@ -1,6 +1,8 @@
 """Finds the raw files of a corpus. A source is pinned by the commit in its address, and is downloaded once."""
 
+import csv
 import http.client
+import io
 import shutil
 import urllib.request
 import zipfile
@@ -54,11 +56,26 @@ class Files:
 
 def read_zipped_csv(path: Path, name: str) -> pandas.DataFrame:
     """Reads a Latin-1 table from any folder of an archive. All cells are texts, and missing ones are empty."""
+    return pandas.read_csv(io.BytesIO(_read_member(path, name)), encoding="latin-1", dtype=str, keep_default_na=False)
+
+
+def read_ragged_zipped_csv(path: Path, name: str) -> pandas.DataFrame:
+    """Like `read_zipped_csv`, but a row may have more fields than the header if the surplus ones are empty."""
+    text = _read_member(path, name).decode("latin-1")
+    rows = csv.reader(io.StringIO(text, newline=""))
+    width = len(next(rows, []))
+    for row in rows:
+        if any(row[width:]):
+            raise SystemExit(f"error: line {rows.line_num} of {name} in {path} has a value beyond the header's {width} columns: use the pinned file")
+    # With these options, pandas ignores surplus fields, whatever they contain.
+    return pandas.read_csv(io.StringIO(text), usecols=range(width), index_col=False, dtype=str, keep_default_na=False)
+
+
+def _read_member(path: Path, name: str) -> bytes:
     with zipfile.ZipFile(path) as archive:
         for member in archive.namelist():
             if PurePosixPath(member).name.lower() == name.lower():
-                with archive.open(member) as file:
-                    return pandas.read_csv(file, encoding="latin-1", dtype=str, keep_default_na=False)
+                return archive.read(member)
     raise SystemExit(f"error: {path} does not contain {name}: use the pinned file")
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pandas
 
 from .sampling import keep_distinct_texts
-from .sources import Files, github_file, read_zipped_csv
+from .sources import Files, github_file, read_ragged_zipped_csv, read_zipped_csv
 from .states import STATES
 
 SOURCES = {
@@ -45,7 +45,8 @@ def _read_year(path: Path, year: int) -> pandas.DataFrame:
 
 def _read_symptoms(path: Path, year: int) -> dict[int, str]:
     """Returns each report's MedDRA terms, separated by bars. A report has a further row for every five terms."""
-    rows = read_zipped_csv(path, f"{year}VAERSSYMPTOMS.csv")
+    # In each published file, one row has 3 or 13 fields instead of 11.
+    rows = read_ragged_zipped_csv(path, f"{year}VAERSSYMPTOMS.csv")
     terms: dict[int, set[str]] = {}
     for report, *listed in rows[["VAERS_ID", *(f"SYMPTOM{number}" for number in range(1, 6))]].to_numpy():
         terms.setdefault(int(report), set()).update(filter(None, listed))
