@@ -20,7 +20,10 @@ DIGESTS = {
 
 #: The measured tables that cannot be rebuilt exactly, with the reason.
 DIFFERENCES = {
-    "vaers.csv.gz": "The measured table omitted 167 reports, and masked some names and telephone numbers, so figures can differ slightly.",
+    "vaers.csv.gz": (
+        "The pinned files give 185,205 reports. The measured table has 185,037, and masks some names and telephone numbers, "
+        "so figures can differ slightly."
+    ),
     "jobs.csv.gz": "The measured table was another random sample of the same sizes, so figures differ by chance.",
 }
 
