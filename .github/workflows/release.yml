@@ -17,6 +17,9 @@ jobs:
   advisories:
     uses: ./.github/workflows/advisories.yml
 
+  opendp:
+    uses: ./.github/workflows/opendp.yml
+
   package:
     runs-on: ubuntu-24.04
     env:
@@ -59,7 +62,7 @@ jobs:
 
   draft:
     if: github.ref_type == 'tag'
-    needs: [test, advisories, package]
+    needs: [test, advisories, opendp, package]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -75,7 +78,7 @@ jobs:
   pypi:
     # A maintainer sets this variable after registering the workflow as a trusted publisher.
     if: github.ref_type == 'tag' && vars.PYPI_TRUSTED_PUBLISHER == 'true'
-    needs: [test, advisories, package]
+    needs: [test, advisories, opendp, package]
     runs-on: ubuntu-24.04
     environment: pypi
     permissions:
@@ -88,7 +91,7 @@ jobs:
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   images:
-    needs: [test, advisories, package]
+    needs: [test, advisories, opendp, package]
     runs-on: ubuntu-24.04
     permissions:
       contents: read

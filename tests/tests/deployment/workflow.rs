@@ -1,4 +1,4 @@
-//! Checks how a release is published: the workflows' syntax, commands and version of Rust, and the package's page.
+//! Checks how a release is published: the workflows' syntax, gates, commands and version of Rust, and the package's page.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -11,9 +11,11 @@ use tributary_tests::{python, root, tool};
 
 const WORKFLOW: &str = ".github/workflows/release.yml";
 const WEEKLY: &str = ".github/workflows/weekly.yml";
-const WORKFLOWS: [&str; 5] = [
+const OPENDP: &str = ".github/workflows/opendp.yml";
+const WORKFLOWS: [&str; 6] = [
     WORKFLOW,
     WEEKLY,
+    OPENDP,
     ".github/workflows/ci.yml",
     ".github/workflows/advisories.yml",
     ".github/workflows/site.yml",
@@ -32,6 +34,23 @@ fn actionlint_accepts_the_workflow_and_rejects_a_broken_copy() {
     fs::write(&broken, read(WORKFLOW).replace("needs: [test,", "needs: [tset,")).unwrap();
     let outcome = call(Command::new(&actionlint).arg(&broken));
     assert!(outcome.code == Some(1) && outcome.stdout.contains("tset"), "{}", outcome.stdout);
+}
+
+#[test]
+fn nothing_is_published_before_the_tests_the_advisories_and_opendp_pass() {
+    let text = read(WORKFLOW);
+    for (job, file) in [("test", "ci"), ("advisories", "advisories"), ("opendp", "opendp")] {
+        let gate = format!("\n  {job}:\n    uses: ./.github/workflows/{file}.yml\n\n");
+        assert!(text.contains(&gate), "{job}");
+    }
+    // Blank lines separate the jobs, and a job needs a write permission to publish anything.
+    let publishers: Vec<&str> = text.split("\n\n").filter(|job| job.contains(": write")).collect();
+    assert_eq!(publishers.len(), 3);
+    for job in publishers {
+        assert!(job.contains("\n    needs: [test, advisories, opendp, package]\n"), "{job}");
+    }
+    let comparison = "- run: cargo test --locked --manifest-path dp/oracle/Cargo.toml\n";
+    assert!(read(OPENDP).contains(comparison));
 }
 
 #[test]
