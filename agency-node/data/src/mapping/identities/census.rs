@@ -1,6 +1,5 @@
 //! The first pass over a table, which groups its rows by identifier. It keeps no cell, and 28 to 48 bytes of each row.
 
-use std::cmp::Ordering;
 use std::num::NonZeroU16;
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -184,36 +183,6 @@ impl Census {
             }
         };
         _ = (source.open)().and_then(|table| other.scan(table, columns, &mut mark));
-    }
-
-    /// Forgets the records of an extract that its `dataset` has deleted or replaced, and returns their number.
-    pub(super) fn forget_outdated(&mut self, dataset: &Self) -> u64 {
-        let (mut current, mut outdated) = (Vec::new(), 0);
-        for group in self.groups() {
-            if self.is_outdated(group, dataset).unwrap_or(false) {
-                outdated += 1;
-            } else {
-                current.extend_from_slice(group);
-            }
-        }
-        self.identified = current;
-        outdated
-    }
-
-    /// Returns `None` if the dataset does not have the record.
-    fn is_outdated(&self, group: &[Tagged], dataset: &Self) -> Option<bool> {
-        let (own, theirs) = (self.versions.as_ref()?, dataset.versions.as_ref()?);
-        let rest = &dataset.identified[group.first()?.find_in(&dataset.identified)?..];
-        let known = rest.chunk_by(|a, b| a.hash() == b.hash()).next()?;
-        let is_deleted = !dataset.facts(*known.get(theirs.find_last(known))?).is_selected;
-        // A record that the extract itself deletes is no loss.
-        let is_kept = self.facts(*group.get(own.find_last(group))?).is_selected;
-        let is_older = match own.compare_last(group, (theirs, known)) {
-            Some(Ordering::Less) => true,
-            Some(Ordering::Greater) => false,
-            Some(Ordering::Equal) | None => is_deleted,
-        };
-        Some(is_kept && is_older)
     }
 
     /// Counts the identifiers that a list or another table has.

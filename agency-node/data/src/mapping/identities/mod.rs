@@ -8,6 +8,7 @@
 mod admitted;
 mod census;
 mod counts;
+mod extract;
 mod first_months;
 mod scanned;
 #[cfg(test)]
@@ -226,27 +227,6 @@ impl Mapping {
         let census = self.take_census(self.identifier(filter), filter, source)?;
         let counts = census.count();
         Ok((self.confine(filter, census), counts))
-    }
-
-    /// Like [`Mapping::select_units`], for an extract of a `dataset` with versions. It also leaves out the records that the
-    /// dataset has deleted or replaced, and returns their number.
-    ///
-    /// # Errors
-    /// If either table cannot be read, or lacks a column of its rule.
-    pub fn select_current(
-        &self,
-        source: UnitSource<'_>,
-        (dataset, their_source): (&Self, UnitSource<'_>),
-    ) -> Result<(Self, u64), DataError> {
-        // Without a node's list, both tables hash their keys alike.
-        let take = |mapping: &Self, source: UnitSource<'_>| {
-            let source = UnitSource { first_months: None, ..source };
-            let whole = Self { admitted: None, ..mapping.clone() };
-            whole.take_census(whole.identifier(None), None, source)
-        };
-        let mut census = take(self, source)?;
-        let outdated = census.forget_outdated(&take(dataset, their_source)?);
-        Ok((self.confine(None, census), outdated))
     }
 
     /// Counts the values of `identifier` that the `list` of another dataset has, or that dataset's table if it may be read.
