@@ -1,4 +1,4 @@
-//! Runs federations in which a node, the aggregator or a client is the real program of release 0.7.0.
+//! Runs federations in which a node, the aggregator or a client is the real program of release 0.8.0.
 //! `cargo xtask test --part released` builds that program, and names its folder in `TRIBUTARY_RELEASED_BINARIES`.
 
 #![allow(clippy::unwrap_used)]
@@ -14,10 +14,8 @@ const OLD: &str = "\"$RELEASED/tributary\"";
 const NEW: &str = "tributary";
 
 /// The newest manifest version of each program.
-const OLD_MANIFEST: u32 = 16;
+const OLD_MANIFEST: u32 = 17;
 const NEW_MANIFEST: u32 = 18;
-/// The version of a job that states `training.min_weight_share`, and was submitted while an agency was older.
-const AWAITED_MANIFEST: u32 = 17;
 
 const CODEBOOK: &str = "key = 'stay'\ncolumns.x.number = { min = 0, max = 9 }\ncolumns.y.category.values = ['yes', 'no']\n";
 
@@ -42,22 +40,21 @@ struct Mixed {
 impl Mixed {
     fn start(aggregator: &str, nodes: [&str; 3]) -> Option<Self> {
         let Some(released) = std::env::var_os("TRIBUTARY_RELEASED_BINARIES") else {
-            eprintln!("skipped: TRIBUTARY_RELEASED_BINARIES names no folder with release 0.7.0");
+            eprintln!("skipped: TRIBUTARY_RELEASED_BINARIES names no folder with release 0.8.0");
             return None;
         };
         let (released, folder) =
             (tributary_tests::root().join(released), tempfile::tempdir().unwrap());
         let mut mixed = Self { daemons: Vec::new(), roster: String::new(), released, folder };
-        expect_words("the released program", &mixed.run(OLD, "--version").ok(), &[" 0.7.0 "]);
+        expect_words("the released program", &mixed.run(OLD, "--version").ok(), &[" 0.8.0 "]);
         let rows: String = (0..300)
             .map(|row| format!("s{},{},{}\n", 7 * row, row % 9, ["yes", "no"][row % 2]))
             .collect();
         mixed.write("visits.csv", &format!("stay,x,y\n{rows}"));
         mixed.write("visits.card.toml", CODEBOOK);
         mixed.write("job.toml", &format!("defaults = 3\n{JOB}"));
-        mixed.write("older.toml", &format!("defaults = 2\n{JOB}"));
-        // This setting needs manifest version 17, and has no fallback once it is stated.
-        mixed.write("newer.toml", &format!("defaults = 3\n{JOB}training.min_weight_share = 0.5\n"));
+        // This setting needs manifest version 18, and has no fallback once it is stated.
+        mixed.write("newer.toml", &format!("defaults = 3\n{JOB}data.canonical_split = true\n"));
         mixed
             .run(
                 aggregator,
@@ -136,11 +133,9 @@ impl Mixed {
         });
     }
 
-    /// Submits a job file, and returns the job's identifier and the notes for the submitter.
-    fn submit(&self, client: &str, file: &str) -> (String, String) {
-        let submitted = self.ask(client, &format!("job submit {file}"));
-        let notes = format!("{}{}", submitted.stdout, submitted.stderr);
-        (submitted.ok().lines().next().unwrap().to_owned(), notes)
+    /// Submits a job file, and returns the job's identifier.
+    fn submit(&self, client: &str, file: &str) -> String {
+        self.ask(client, &format!("job submit {file}")).ok().lines().next().unwrap().to_owned()
     }
 
     /// Waits for a job, which must have this manifest version, and checks its release with every program that knows that
@@ -153,7 +148,7 @@ impl Mixed {
             serde_json::from_str(&self.read(&format!("{id}/manifest.json"))).unwrap();
         let is_downgraded = version == OLD_MANIFEST;
         assert_eq!(manifest["version"], version);
-        assert_eq!(manifest["spec"]["training"]["min_weight_share"].is_null(), is_downgraded);
+        assert_eq!(manifest["spec"]["data"]["canonical_split"].is_null(), is_downgraded);
         assert_eq!(manifest["spec"]["data"]["key_column"], "stay");
         assert_eq!(self.read(&format!("{id}/sources.jsonl")).lines().count(), 3);
         for verifier in [NEW].into_iter().chain(is_downgraded.then_some(OLD)) {
@@ -168,7 +163,7 @@ impl Mixed {
 
     /// Runs the job with the newest defaults, and returns its identifier.
     fn train(&self, version: u32) -> String {
-        let (id, _) = self.submit(NEW, "job.toml");
+        let id = self.submit(NEW, "job.toml");
         self.finish(&id, NEW, NEW, version);
         id
     }
@@ -203,7 +198,7 @@ impl Mixed {
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.7.0"]
+#[ignore = "slow: it needs the programs of release 0.8.0"]
 fn a_released_node_trains_downgraded_jobs_and_follows_promotions() {
     let Some(mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
     mixed.wait_for_cards(NEW);
@@ -226,32 +221,30 @@ fn a_released_node_trains_downgraded_jobs_and_follows_promotions() {
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.7.0"]
+#[ignore = "slow: it needs the programs of release 0.8.0"]
 fn a_job_with_a_newer_setting_waits_until_a_released_node_is_upgraded() {
     let Some(mut mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
     mixed.wait_for_cards(NEW);
-    let (id, _) = mixed.submit(NEW, "newer.toml");
+    let id = mixed.submit(NEW, "newer.toml");
     eventually("the status names the agency and the setting", SHORT_TIMEOUT, || {
         let text = mixed.ask(NEW, &format!("job status {id}")).ok();
-        let words = ["newer agency-node at c", "training.min_weight_share"];
+        let words = ["newer agency-node at c", "data.canonical_split"];
         words.iter().all(|word| text.contains(word)).then_some(()).ok_or(text)
     });
     mixed.daemons.pop().unwrap().terminate(SHORT_TIMEOUT);
     mixed.serve_node(NEW, "c");
-    mixed.finish(&id, NEW, NEW, AWAITED_MANIFEST);
+    mixed.finish(&id, NEW, NEW, NEW_MANIFEST);
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.7.0"]
+#[ignore = "slow: it needs the programs of release 0.8.0"]
 fn a_released_aggregator_lacks_the_newer_features_until_it_is_upgraded() {
     let Some(mut mixed) = Mixed::start(OLD, [NEW; 3]) else { return };
     mixed.wait_for_cards(NEW);
-    let (first, notes) = mixed.submit(NEW, "job.toml");
-    expect_words("the notes", &notes, &["the aggregator predates release 0.8.0"]);
+    let first = mixed.submit(NEW, "job.toml");
     mixed.finish(&first, NEW, OLD, OLD_MANIFEST);
     mixed.wait_for_model(NEW, "a", "mixed@current", &first);
-    mixed.ask(NEW, "job submit newer.toml").refused(&["too old", "min_weight_share"]);
-    mixed.ask(NEW, "model promote mixed@1").refused(&["cannot promote models", "older"]);
+    mixed.ask(NEW, "job submit newer.toml").refused(&["too old", "canonical_split"]);
     mixed.query(NEW);
 
     mixed.daemons.remove(0).terminate(SHORT_TIMEOUT);
@@ -263,19 +256,19 @@ fn a_released_aggregator_lacks_the_newer_features_until_it_is_upgraded() {
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.7.0"]
+#[ignore = "slow: it needs the programs of release 0.8.0"]
 fn a_released_client_works_beside_newer_jobs() {
     let Some(mixed) = Mixed::start(NEW, [NEW; 3]) else { return };
     mixed.wait_for_cards(OLD);
     let newer = mixed.train(NEW_MANIFEST);
-    let (own, _) = mixed.submit(OLD, "older.toml");
+    let own = mixed.submit(OLD, "job.toml");
     mixed.finish(&own, OLD, NEW, OLD_MANIFEST);
     mixed.query(OLD);
     for command in ["job list", &format!("job status {newer}"), "model lineage --dataset a/visits"]
     {
         expect_words(command, &mixed.ask(OLD, command).ok(), &[&newer]);
     }
-    mixed.ask(OLD, &format!("job submit older.toml --from-job {newer}")).refused(&["upgrade"]);
+    mixed.ask(OLD, &format!("job submit job.toml --from-job {newer}")).refused(&["upgrade"]);
     mixed.request_study();
     expect_words("the studies", &mixed.ask(OLD, "study list").ok(), &["Stays"]);
 }
