@@ -16,7 +16,8 @@ const RECORD: &str = "gone,1,U,zebrafish bite,90,f,yes,zebrafish\n";
 const DELETION: &str = "gone,2,D,,,,,\n";
 
 /// Two other rows that jobs do not get, so that the counts of unused rows are equal with and without the deleted record.
-const OTHER_ROWS: &str = "s0,0,U,,,,,\nanother,1,D,,,,,\n";
+/// `FIRST` stands for each table's first stay.
+const OTHER_ROWS: &str = "FIRST,0,U,,,,,\nanother,1,D,,,,,\n";
 
 const CODEBOOK: &str = "key = 'stay'\n[columns]\nnote.about = 'Free text.'\nage.number = { min = 0, max = 99 }\n\
     sex.category.values = ['f', 'm']\nback.category.values = ['yes', 'no']\nfinding.category.values = ['flu', 'cut', 'burn']\n";
@@ -93,6 +94,7 @@ const VOLATILE: [&str; 3] = ["current version", "peak memory", " is published"];
 
 /// Returns two versions of each stay, followed by `last_rows`. Men come back far more often than women.
 fn table(stays: Range<usize>, last_rows: &str) -> String {
+    let last_rows = last_rows.replace("FIRST", &format!("s{}", stays.start));
     let mut text = "stay,revision,change,note,age,sex,back,finding\n".to_owned();
     for (stay, revision) in stays.flat_map(|stay| [(stay, 1), (stay, 2)]) {
         let (word, finding) =
@@ -102,7 +104,7 @@ fn table(stays: Range<usize>, last_rows: &str) -> String {
         let (day, age) = (stay % 20, 20 + stay % 61);
         text += &format!("s{stay},{revision},U,{word} on day {day},{age},{sex},{back},{finding}\n");
     }
-    text + last_rows
+    text + &last_rows
 }
 
 fn export(fixture: &SetupFixture, last_rows: &str) {
