@@ -1,7 +1,7 @@
 //! Sums that carry their sensitivity. A node's noise can be added to nothing else.
 //!
-//! A [`BoundedSum`] comes from the [`Accumulator`], from [`BoundedSum::from_agency_update`], or from a constructor in
-//! `fast_paths.rs`. Its values cannot be edited, and each operation on it derives the new bound. This module is
+//! A [`BoundedSum`] comes from the [`Accumulator`], [`BoundedSum::count`], [`BoundedSum::from_agency_update`], or a
+//! constructor in `fast_paths.rs`. Its values cannot be edited, and each operation on it derives the new bound. This module is
 //! independent of tables, models and jobs.
 
 mod accumulator;
@@ -36,6 +36,11 @@ impl BoundedSum {
     /// Returns zeros, which depend on no record.
     pub fn zeros(length: usize) -> Self {
         Self::new(vec![0.0; length], 0.0)
+    }
+
+    /// Returns the number of `units`, in which each privacy unit is listed at most once.
+    pub fn count<Unit>(units: &[Unit]) -> Self {
+        Self::new(vec![units.len() as f64], 1.0)
     }
 
     /// Wraps values for a round without noise. Noise refuses them.

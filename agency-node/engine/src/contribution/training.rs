@@ -2,7 +2,7 @@
 //! local training.
 
 use rand_core::RngCore as _;
-use tributary_dp::sum::{Accumulator, Bound, BoundedSum};
+use tributary_dp::sum::BoundedSum;
 use tributary_job::Measurement;
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
@@ -66,7 +66,7 @@ impl Contribution for Training {
         }?;
         if let Some(recount) = &operation.recount {
             let weight = recount.weight * operation.clip_norm_at(state);
-            result.sum = result.sum.followed_by(&count_units(&sample).scaled(weight));
+            result.sum = result.sum.followed_by(&BoundedSum::count(&sample).scaled(weight));
         }
         Ok(result)
     }
@@ -81,12 +81,6 @@ fn thin_sample(input: &mut RoundInput<'_>, sample: &[u32]) -> Result<Vec<u32>, C
     let weight = input.job.map_or(1.0, |(job, _)| job.spec().training.gradient_weight(declared));
     let kept = tributary_dp::poisson_sample(sample.len(), weight, input.rng)?;
     Ok(kept.into_iter().map(|index| sample[index as usize]).collect())
-}
-
-fn count_units(sample: &[u32]) -> BoundedSum {
-    let mut count = Accumulator::new(1, Bound::inclusive(1.0));
-    sample.iter().for_each(|_| count.add(|out| out.add(0, 1.0)));
-    count.finish()
 }
 
 /// Returns the update of the shared parameters from local training, clipped as one vector, and the new personalised
