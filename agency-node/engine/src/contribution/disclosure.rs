@@ -21,7 +21,7 @@ fn describe_statistics(plan: &Plan, operation: &OperationPlan) -> String {
     let counts = operation.row_counts.as_ref();
     let only_counts = counts.is_some_and(|counts| counts.statistics_len == 0);
     let words = (plan.word_buckets > 0 && !only_counts)
-        .then_some("how often the hashed words of each text column occur");
+        .then_some("how often the hashed words or codes of each column occur");
     let statistics = if only_counts {
         None
     } else if plan.grows_trees() {
