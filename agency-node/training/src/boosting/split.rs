@@ -32,9 +32,10 @@ struct Prefix {
 pub(super) fn find_best_split(columns: &[Column], histogram: &[Sums]) -> Option<Split> {
     let (mut best_gain, mut found) = (0.0, None);
     let (mut order, mut first_bins) = (Vec::new(), Vec::new());
+    let total = find_total(columns, histogram);
     for (index, column) in columns.iter().enumerate() {
         let (sums, is_ordered) = (&histogram[column.bins.clone()], column.is_ordered());
-        let total = list_filled_bins(sums, &mut order);
+        list_filled_bins(sums, &mut order);
         if !is_ordered {
             // The best subset of categories is a prefix of this order (Fisher 1958).
             let mean = |bin: &usize| sums[*bin][0] / (sums[*bin][1] + CATEGORY_SMOOTHING);
@@ -65,17 +66,21 @@ pub(super) fn add([g, h]: Sums, other: &Sums) -> Sums {
     [g + other[0], h + other[1]]
 }
 
-/// Replaces `order` by the bins that hold records, and returns the total of all bins.
-fn list_filled_bins(sums: &[Sums], order: &mut Vec<usize>) -> Sums {
+/// Returns the sums over all records of a histogram, which any one column gives.
+pub(super) fn find_total(columns: &[Column], histogram: &[Sums]) -> Sums {
+    let bins = columns.first().map_or(0..0, |column| column.bins.clone());
+    histogram[bins].iter().fold([0.0; 2], add)
+}
+
+/// Replaces `order` by the bins that hold records.
+fn list_filled_bins(sums: &[Sums], order: &mut Vec<usize>) {
     order.resize(sums.len(), 0);
-    let (mut total, mut count) = ([0.0; 2], 0);
+    let mut count = 0;
     for (bin, sum) in sums.iter().enumerate() {
-        total = add(total, sum);
         order[count] = bin;
         count += usize::from(sum[1] > 0.0);
     }
     order.truncate(count);
-    total
 }
 
 /// Returns the best prefix of the bins in `order`, if it gains more than `least_gain`.

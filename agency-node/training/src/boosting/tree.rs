@@ -5,7 +5,7 @@
 use std::hint::select_unpredictable;
 
 use super::columns::{Bins, Column};
-use super::split::{LAMBDA, Split, Sums, add, find_best_split};
+use super::split::{LAMBDA, Split, Sums, add, find_best_split, find_total};
 
 /// Maximum tree depth.
 const MAX_DEPTH: usize = 5;
@@ -93,8 +93,7 @@ impl TreeBuilder<'_> {
     fn grow_node(self, tree: &mut Tree, node: usize, records: &mut [u32], mut sums: Vec<Sums>) {
         let split = if node < LEAVES { find_best_split(self.columns, &sums) } else { None };
         let Some(split) = split else {
-            let bins = self.columns.first().map_or(0..0, |column| column.bins.clone());
-            let [gradient, curvature] = sums[bins].iter().fold([0.0; 2], add);
+            let [gradient, curvature] = find_total(self.columns, &sums);
             tree.set_leaf(node, (-self.learning_rate * gradient / (curvature + LAMBDA)) as f32);
             return;
         };
@@ -123,15 +122,16 @@ impl TreeBuilder<'_> {
         records: &'r mut [u32],
         split: &Split,
     ) -> (&'r mut [u32], &'r mut [u32]) {
-        let goes_second = |record: &u32| {
-            split.goes_second[usize::from(self.bins.cell(*record as usize, split.column))]
-        };
-        let sides: Vec<bool> = records.iter().map(goes_second).collect();
-        let mut first_count = 0;
-        for (at, is_second) in sides.into_iter().enumerate() {
-            records.swap(at, select_unpredictable(is_second, at, first_count));
-            first_count += usize::from(!is_second);
+        // Both children keep the records in ascending order, so that the processor can prefetch their rows.
+        let (mut second, mut first_count) = (vec![0; records.len()], 0);
+        for at in 0..records.len() {
+            let record = records[at];
+            (records[first_count], second[at - first_count]) = (record, record);
+            let bin = self.bins.cell(record as usize, split.column);
+            first_count += usize::from(!split.goes_second[usize::from(bin)]);
         }
+        let second_count = records.len() - first_count;
+        records[first_count..].copy_from_slice(&second[..second_count]);
         records.split_at_mut(first_count)
     }
 

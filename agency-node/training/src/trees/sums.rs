@@ -124,7 +124,8 @@ impl<'a> LeafSum<'a> {
                     let (values, width) = labels(rows);
                     self.derivatives(records, rows, &Labels { values: &values, width })
                 };
-                let rows = single_record.concat();
+                // `concat` would call `memcpy` for each row.
+                let rows = Vec::from_iter(single_record.iter().map(|rows| rows[0]));
                 self.add_single_record_units(records, &rows, &derivatives(&rows), &mut total);
                 let rows = multi_record.concat();
                 let lengths = multi_record.iter().map(|rows| rows.len());
@@ -164,22 +165,27 @@ impl<'a> LeafSum<'a> {
     /// Returns the derivatives that each record adds to its leaves. An invalid label or a non-finite model gives NaN.
     fn derivatives(&self, records: &CachedRecords, rows: &[u32], labels: &Labels<'_>) -> Vec<f32> {
         let outputs = self.target.outputs();
-        let mut derivatives = Vec::with_capacity(rows.len() * self.values_per_record);
-        for (row, label) in rows.iter().zip(labels.values.chunks_exact(labels.width)) {
-            let record_outputs =
-                &records.outputs[*row as usize * outputs..(*row as usize + 1) * outputs];
-            let start = derivatives.len();
-            derivatives.extend_from_slice(record_outputs);
-            if let Projection::Centred { gain, .. } = self.projection {
-                self.target.normalised_gradient(&mut derivatives[start..], label);
-                derivatives[start..].iter_mut().for_each(|gradient| *gradient *= gain);
-            } else {
-                self.target.gradient(&mut derivatives[start..], label);
-            }
-            if let Projection::Leaves = self.projection {
-                let start = derivatives.len();
-                derivatives.extend_from_slice(record_outputs);
-                self.target.curvature(&mut derivatives[start..], label);
+        let mut derivatives = vec![0.0; rows.len() * self.values_per_record];
+        let records_derivatives = derivatives.chunks_exact_mut(self.values_per_record);
+        let labels = labels.values.chunks_exact(labels.width);
+        for ((row, label), values) in rows.iter().zip(labels).zip(records_derivatives) {
+            // The gradient and the curvature both start from the record's outputs.
+            let record_outputs = records.outputs[*row as usize * outputs..][..outputs].iter();
+            values
+                .iter_mut()
+                .zip(record_outputs.cycle())
+                .for_each(|(value, output)| *value = *output);
+            let (gradient, curvature) = values.split_at_mut(outputs);
+            match self.projection {
+                Projection::Centred { gain, .. } => {
+                    self.target.normalised_gradient(gradient, label);
+                    gradient.iter_mut().for_each(|gradient| *gradient *= gain);
+                }
+                Projection::Contrasts(_) => self.target.gradient(gradient, label),
+                Projection::Leaves => {
+                    self.target.gradient(gradient, label);
+                    self.target.curvature(curvature, label);
+                }
             }
         }
         derivatives
