@@ -42,8 +42,8 @@ pub enum Backup {
     },
     /// Restore a backup into a directory that has no database. The daemon must be stopped.
     ///
-    /// Jobs in progress end at this node, because the backup does not record what the node sent for them after the
-    /// backup was made. If a restore is interrupted, the directory stays unusable until you run the same command again.
+    /// Most training jobs continue with new keys, if the restored ledger is known to have every charge. All other jobs in
+    /// progress end at this node. If a restore is interrupted, the directory stays unusable until you run the same command again.
     Restore {
         /// The backup.
         file: PathBuf,
