@@ -1,5 +1,5 @@
-//! All that the pass over one dataset may know of the node. [`Basis`](super::basis::Basis) hashes the whole of it, so a
-//! setting cannot affect the findings without outdating them.
+//! The settings that the pass over one dataset may know. [`Basis`](super::basis::Basis) hashes all of them, so a setting
+//! cannot affect the findings without outdating them. For the lists of identifiers, it hashes the operator's last command.
 
 use std::path::Path;
 

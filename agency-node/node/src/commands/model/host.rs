@@ -109,10 +109,14 @@ impl<'a> NodeHost<'a> {
 
     /// Applies the dataset's later versions and deletions to an extract, and says what that changes.
     fn omit_outdated(&self, extract: &mut SelectedRecords, dataset: &str) {
-        if !extract.mapping().has_versions() || self.context.withdrawn.contains(dataset) {
+        if !extract.mapping().has_versions() {
             return;
         }
-        let whole = self.context.records(dataset);
+        let whole = if self.context.withdrawn.contains(dataset) {
+            Err(format!("{dataset} has been withdrawn"))
+        } else {
+            self.context.records(dataset)
+        };
         let outdated = whole
             .and_then(|whole| extract.omit_outdated(&whole).map_err(|error| error.to_string()));
         let path = extract.path().display();
