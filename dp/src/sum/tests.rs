@@ -77,7 +77,8 @@ fn counts_stay_exact_and_an_agency_counts_once() {
     (0..5000).for_each(|_| counts.add(|out| out.add(0, 1.0)));
     let counts = counts.finish();
     assert_eq!(counts.values(), [5000.0]);
-    assert_eq!(BoundedSum::count(&[(); 5000]), counts);
+    let direct = BoundedSum::count(&[(); 5000]);
+    assert_eq!((direct.values(), direct.bound), (counts.values(), 1.0));
     assert_eq!(counts.clone().into_agency_mean(5000).values(), [1.0]);
     assert!(counts.into_agency_mean(2).values()[0] < 1.000_001);
 }
