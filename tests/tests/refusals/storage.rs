@@ -81,9 +81,9 @@ fn fill_the_disk_of_a_node(hidden: &str) {
     disk.fill();
     let isle = federation.node("isle");
     isle.process().wait_for_log("resumes automatically as soon as it can write", SHORT_TIMEOUT);
-    // With states in files, the node pauses while the ledger's reserve is still free.
+    // The deletion of a superseded state may have freed a little space, so the message need not say that none is left.
     isle.call(&["health"]).refused(&["space", "isle", "resumes automatically"]);
-    isle.call(&["status"]).refused(&["there is no space left in", "isle"]);
+    isle.call(&["status"]).refused(&["space", "isle: free some"]);
     isle.call(&["health", "--alive"]).ok();
     // The other agencies continue without this node.
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();

@@ -90,7 +90,7 @@ const OTHERS: &[Group] = &[
 ];
 
 /// Parts of the lines that differ between any two runs.
-const VOLATILE: [&str; 3] = ["current version", "peak memory", " is published"];
+const VOLATILE: [&str; 4] = ["current version", "peak memory", " is published", "whole run took"];
 
 /// Returns two versions of each stay, followed by `last_rows`. Men come back far more often than women.
 fn table(stays: Range<usize>, last_rows: &str) -> String {
