@@ -281,9 +281,9 @@ pub(super) fn assert_shown_output(page: &str, output: &str) {
 
 /// Runs a page's commands in a folder and returns their output.
 pub(super) fn run_page(page: &str, dir: &Path) -> String {
-    // The tutorial assumes that it runs in a subfolder of the repository, so make its paths into `docs` absolute.
-    let docs = format!("source '{}'/docs/", tributary_tests::root().display());
-    let script = script(page).replace("source ../docs/", &docs);
+    // The tutorial assumes that it runs in a subfolder of the repository, so make the path of its script absolute.
+    let root = format!("source '{}'/", tributary_tests::root().display());
+    let script = script(page).replace("source ../", &root);
     assert!(script.contains("aggregator init") && !script.contains("cargo build"));
     let script = PORTS.iter().fold(script, |script, port| {
         script.replace(port, &format!(":{}", tributary_launcher::free_address().unwrap().port()))
