@@ -343,6 +343,8 @@ epsilon = 8.0
 delta = 1e-6
 clip_norm = 1.0
 sampling_rate = 0.3
+# This is what a run derives for 1,500 persons. An unresolved job has 20, whose noise can spoil the standardisation.
+statistics_noise_multiplier = 4.1
 
 [evaluation]
 "#;
