@@ -156,7 +156,8 @@ fn other_models_that_clip_a_long_tail_say_so_and_the_remedy_works() {
     let (header, rows) = costs(8000, 12);
     let few = train(&header, &rows[..5000], "--epsilon 1");
     assert!(few.said.contains(WARNING) && few.said.contains("larger epsilon"), "{}", few.said);
-    let trees = train(&header, &rows, "--epsilon 8");
+    // At epsilon 8, these trees still clip enough to warn for about half of all seeds.
+    let trees = train(&header, &rows, "--epsilon 16");
     assert!(!trees.said.contains(WARNING), "{}", trees.said);
     assert!(ratio(&rows, &trees, "risky") > 0.92);
 }

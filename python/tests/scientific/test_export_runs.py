@@ -54,6 +54,8 @@ class Runs(unittest.TestCase):
         network = tributary.export(module, example, target="y", loss=nn.functional.mse_loss, loss_bounds=(0, 0.5), metrics=metrics)
         features = [{"kind": "array", "column": name, "shape": list(v.shape), "min": 0, "max": 1} for name, v in example.items()]
         job = {"model": network.to_dict(), "data": {"features": features}, "training": {"rounds": 200}, "evaluation": {"holdout": 0.3}}
+        # At epsilon 4, the noise leaves this network with 13 to 43 % of the variance, depending on the seed.
+        job["privacy"] = {**PRIVATE, "epsilon": 16.0}
         run, said = self.simulate(str(table), partition={"test": str(shutil.copy(table, self.folder / "test.parquet"))}, **job)
         self.assertNotIn("constant", said)
 
