@@ -73,7 +73,7 @@ pub(super) fn report_markers(column: &Column, is_list: bool) -> Option<Decision>
 /// draft proposes, with the rare ones too.
 ///
 /// # Errors
-/// As [`propose_classes`]. `is_category` says that the user has declared the values to be classes.
+/// As `propose_classes`. `is_category` says that the user has declared the values to be classes.
 pub fn infer_classes(
     column: &mut Column,
     is_category: bool,
