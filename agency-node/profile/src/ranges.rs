@@ -47,7 +47,7 @@ impl Ranges {
                 if *are_dates {
                     Moment { days: end as i64, seconds: None }.to_string()
                 } else {
-                    format_number(end + 0.0)
+                    format_number(round_for_display(end) + 0.0)
                 }
             });
             format!("{} {min} to {max}", printable(name))
@@ -56,5 +56,29 @@ impl Ranges {
             .then(|| format!("and {} more", self.0.len() - max_columns));
         let ranges = ranges.chain(rest).collect::<Vec<_>>().join("; ");
         (!ranges.is_empty()).then(|| format!("Ranges in the files: {ranges}."))
+    }
+}
+
+/// Rounds to four significant digits, but keeps at least two decimals, so that a code such as 9999.99 stays recognisable.
+fn round_for_display(number: f64) -> f64 {
+    let text = if number.abs() < 100.0 { format!("{number:.3e}") } else { format!("{number:.2}") };
+    text.parse().unwrap_or(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_fractions_are_rounded_and_codes_are_not() {
+        let ranges = Ranges(BTreeMap::from([
+            (("codes".to_owned(), false), (-99.99, 99_999_999.0)),
+            (("cost".to_owned(), false), (58.739_332_607_312, 25_976.676_421_670_65)),
+            (("dose".to_owned(), false), (-0.002_907_135_038_689_612, 999.99)),
+        ]));
+        assert_eq!(
+            ranges.to_note().unwrap(),
+            "Ranges in the files: codes -99.99 to 99999999; cost 58.74 to 25976.68; dose -0.002907 to 999.99."
+        );
     }
 }

@@ -203,8 +203,8 @@ impl TargetSurvey {
         let costs_trees = !options.needs_mlp() && options.family.is_none();
         if let Some((name, _)) = self.inputs.first().filter(|_| costs_trees) {
             let text = format!(
-                "The model is a regression, because boosted trees cannot read the lists in column {name:?}. Trees may \
-                 predict better if the other columns matter more."
+                "The model is a regression, because boosted trees cannot read the lists in column {name:?}. Trees would \
+                 treat each whole list as one category, but may predict better if the other columns matter more."
             );
             let decision = Decision::new(Topic::Kind, name, text).with_option("--family", "trees");
             self.decisions.push(decision);

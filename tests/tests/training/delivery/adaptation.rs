@@ -98,6 +98,13 @@ fn a_kept_adaptation_follows_its_release_and_its_records() {
     assert_ne!(linked(), first);
     let repeated = predict(node, "toy@1+adapted");
     assert!(!repeated.stderr.contains("predates") && !repeated.ok().contains(RARE_CLASS));
+    let basis = first.join("basis.json");
+    let intact = fs::read(&basis).unwrap();
+    fs::write(&basis, "{").unwrap();
+    let listed = node.call(&["model", "list"]);
+    expect_words("damaged", &listed.stderr, &["basis.json", "adapt again"]);
+    expect_words("list", &listed.ok(), &["toy@1", "toy@2"]);
+    fs::write(&basis, intact).unwrap();
     node.call(&["model", "forget", "toy@1+adapted"]).ok();
     predict(node, "toy@1+adapted").refused(&["keeps no adaptation"]);
     predict(node, "toy@1").ok();

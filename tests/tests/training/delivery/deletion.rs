@@ -195,4 +195,6 @@ fn a_deleted_record_changes_no_result_and_a_withdrawal_leaves_no_trace() {
     assert!(!find_class(&fixture).is_empty());
     node("dataset withdraw visits --reason ended --yes").ok();
     assert_eq!(find_class(&fixture), [] as [std::path::PathBuf; 0]);
+    let unchecked = node("model adapt coder earlier.csv --target finding --out unchecked");
+    expect_words("adapt", &unchecked.stderr, &["cannot be checked: visits has been withdrawn"]);
 }

@@ -83,7 +83,15 @@ async fn check_adaptations(
     }
     let context = CommandContext::load_quietly(dir).await?;
     for held in jobs {
-        let Some(adaptation) = Adaptation::find_kept(dir, &held.hash)? else { continue };
+        let adaptation = match Adaptation::find_kept(dir, &held.hash) {
+            Ok(Some(adaptation)) => adaptation,
+            Ok(None) => continue,
+            // One damaged folder must not hide the other models.
+            Err(error) => {
+                warning!("model_use", "{error:#}").emit();
+                continue;
+            }
+        };
         let changes = adaptation.find_changes(&context).await?;
         for change in &changes {
             let name = format!("{}{ADAPTED}", held.name());
