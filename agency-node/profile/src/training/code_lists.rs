@@ -12,7 +12,7 @@ use super::categories::Threshold;
 use crate::counts::MAX_COUNTED_PERSONS;
 use crate::wording::{count_of_rows, quote_texts};
 
-/// Maximum number of distinct codes that are counted.
+/// Maximum number of distinct codes, and of distinct combinations, that are counted.
 const MAX_COUNTED_CODES: usize = 100_000;
 
 /// Number of cells with several codes from which a column is judged.
@@ -29,6 +29,8 @@ pub struct CodeCounts {
     parts: HashMap<String, Code>,
     /// The first cells with several codes, each with its text.
     pub(super) judged: Vec<(String, ListedCodes)>,
+    /// The number of cells with each combination of several codes, by the cell's text.
+    pub(super) combinations: HashMap<Vec<u8>, usize>,
     pub(super) cells: CellCounts,
     /// The first cell that cannot be read.
     first_unread: Option<String>,
@@ -39,8 +41,9 @@ pub struct CodeCounts {
 /// The numbers of a column's cells of each kind.
 #[derive(Debug, Default)]
 pub(super) struct CellCounts {
-    /// Cells that can be read. The next three are among them.
+    /// Cells that can be read. The next four are among them.
     pub labelled: u64,
+    pub with_several_codes: usize,
     pub bracketed: u64,
     pub without_codes: u64,
     pub flags: u64,
@@ -120,13 +123,22 @@ impl CodeCounts {
             }
         }
         // A number with a decimal comma is no list.
-        if self.judged.len() < JUDGED_CELLS
-            && list.codes(|_| false).len() > 1
-            && !matches!(row.number(at), Number::Finite(_))
-        {
-            self.judged.push((text(), list));
+        if list.codes(|_| false).len() > 1 && !matches!(row.number(at), Number::Finite(_)) {
+            self.count_combination(cell);
+            if self.judged.len() < JUDGED_CELLS {
+                self.judged.push((text(), list));
+            }
         }
         true
+    }
+
+    fn count_combination(&mut self, cell: &[u8]) {
+        self.cells.with_several_codes += 1;
+        if let Some(count) = self.combinations.get_mut(cell) {
+            *count += 1;
+        } else if self.combinations.len() < MAX_COUNTED_CODES {
+            self.combinations.insert(cell.to_vec(), 1);
+        }
     }
 
     /// Whether any cell can be read as a list.

@@ -18,13 +18,14 @@ const OTHER_SEPARATORS: [char; 6] = [' ', '/', '+', '&', ':', '-'];
 /// A column that no option names is an input only if its average code occurs this often. The phrases of a text do not.
 const MIN_ROWS_PER_CODE: u64 = 3;
 
-/// A column with at most this many combinations of codes can be a category.
-const FEW_COMBINATIONS: usize = 50;
-
-/// So can a column whose average combination occurs this often among the judged cells.
+/// A column of lists can be a category if a few combinations of codes fill nearly all of its cells. A model can learn one
+/// combination from this many cells.
 const MIN_CELLS_PER_COMBINATION: usize = 8;
 
-/// The share of a column's codes that must have a property for the column to have it.
+/// The limits on how many combinations count as few, in the smallest and in the largest tables.
+const FEW_COMBINATIONS: (usize, usize) = (50, 500);
+
+/// The share of a column's codes or cells that must have a property for the column to have it.
 const NEARLY_ALL: f64 = 0.9;
 
 /// What a command knows about a target before it looks at the cells.
@@ -133,8 +134,11 @@ impl CodeCounts {
     /// Whether the cells repeat so often that a model can learn each combination of codes as a category.
     #[must_use]
     pub fn has_few_combinations(&self) -> bool {
-        let combinations = HashSet::<&String>::from_iter(self.judged.iter().map(|(cell, _)| cell));
-        combinations.len() <= FEW_COMBINATIONS.max(self.judged.len() / MIN_CELLS_PER_COMBINATION)
+        let cells = self.cells.with_several_codes;
+        let few = (cells / MIN_CELLS_PER_COMBINATION).clamp(FEW_COMBINATIONS.0, FEW_COMBINATIONS.1);
+        let mut counts = Vec::from_iter(self.combinations.values());
+        counts.sort_unstable();
+        counts.into_iter().rev().take(few).sum::<usize>() as f64 >= NEARLY_ALL * cells as f64
     }
 
     /// Returns the number of empty cells.
@@ -418,6 +422,19 @@ mod tests {
         let cells = Vec::from_iter(cells.iter().map(String::as_str));
         assert!(!count(&cells).has_few_combinations());
         assert!(count(&cells.repeat(2)).has_few_combinations());
+    }
+
+    #[test]
+    fn the_order_of_the_rows_does_not_decide_whether_combinations_are_few() {
+        let combinations = |range: std::ops::Range<usize>| range.map(|at| format!("A{at};B"));
+        let common = Vec::from_iter(combinations(0..20).cycle().take(4000));
+        for (rare_combinations, are_few) in [(400, true), (2000, false)] {
+            let rare = Vec::from_iter(combinations(20..20 + rare_combinations));
+            for parts in [[&common, &rare], [&rare, &common]] {
+                let cells = Vec::from_iter(parts.into_iter().flatten().map(String::as_str));
+                assert_eq!(count(&cells).has_few_combinations(), are_few, "{rare_combinations}");
+            }
+        }
     }
 
     #[test]
