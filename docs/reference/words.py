@@ -51,7 +51,8 @@ KNOWN_KEYS = {
     "numeric": "kind column min max transform scaling",
     "category": "kind column values",
     "reading": "card differing tables",
-    "tables": "missing encoding delimiter decimal columns card lines_above skip_rows timezone sheet member layout positions pattern first_entry",
+    "tables": "missing encoding delimiter decimal columns card lines_above skip_rows timezone sheet member layout positions pattern first_entry "
+    "timedeltas",
 }
 KNOWN_VALUES = {
     "kind": ["words", "numeric", "category"],

@@ -108,6 +108,8 @@ class Draft:
             **{name: given.label_text(own[name]) for name in ("positive", "event")},
             **{name: own[name] for name in ("kind", "family", "keep_all", "timezone", "hours")},
             **formats,
+            # The model must read the time spans of a Parquet file as it has read those of this frame.
+            "timedeltas": "days" if any(column.holds_timedeltas() for column in given.columns or ()) else None,
             "target": given.targets,
             "codes": _training.codes_file(own["codes"], folder),
             "missing": own["missing"] if isinstance(own["missing"], Mapping) else _texts(own["missing"]),

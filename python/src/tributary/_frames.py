@@ -40,6 +40,8 @@ class Column:
     is_category: bool = False
     #: The categories in the order that its type gives them, if it has one.
     levels: Sequence[Any] = ()
+    #: Whether its numbers are days that were converted from ``timedelta64``.
+    is_in_days: bool = False
 
     def texts(self, rows: slice = slice(None)) -> list[str]:
         """The cells as CSV fields."""
@@ -59,6 +61,11 @@ class Column:
     def holds_dates(self) -> bool:
         """Whether its dtype is ``datetime64``, or it has non-missing cells and all of those are dates or times."""
         return self._kind() == "M" or (not self.is_numeric() and self._holds_only((datetime.date, datetime.time)))
+
+    def holds_timedeltas(self) -> bool:
+        """Whether its first cell that is not missing is a time span, which is written as a number of days."""
+        cells = (value for value in self.values if not is_missing(value))
+        return self.is_in_days or isinstance(next(cells, None), datetime.timedelta)
 
     def holds_strings(self) -> bool:
         """Whether every cell that is not missing is a string."""
@@ -174,7 +181,7 @@ def column_of(name: str, values: Any) -> Column:
         if series.dtype.kind == "m":
             import numpy
 
-            return Column(name, series / numpy.timedelta64(1, "D"))
+            return Column(name, series / numpy.timedelta64(1, "D"), is_in_days=True)
         return Column(name, series)
     return Column(name, list(series))
 

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_arguments::ListOptions;
 use tributary_data::source::Format;
-use tributary_decisions::ListAnswers;
+use tributary_decisions::{ListAnswers, Topic};
 use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, is_classifier, summarise};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{
@@ -179,7 +179,7 @@ fn draft(
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
     let is_tuning = options.base.is_some() && !is_classifier(job);
-    let options = with_picture_size(options, job);
+    let options = with_table_defaults(options, job);
     let mut answered = job.clone();
     let contents = with_source(&options, job, &NumberColumns::every(), |mut source| {
         if options.network.is_none() && !is_tuning {
@@ -208,15 +208,15 @@ fn draft(
 /// If the table cannot be read.
 pub fn describe(options: &Options) -> Result<String, SimulationError> {
     let job = options.for_job();
-    with_source(&with_picture_size(options, &job), &job, &NumberColumns::every(), |source| {
+    with_source(&with_table_defaults(options, &job), &job, &NumberColumns::every(), |source| {
         Ok(serde_json::json!(network::propose(&source, source.names.clone())?.codebook.columns)
             .to_string())
     })
 }
 
-/// Lets the model decide the default size of a folder's pictures.
-fn with_picture_size(options: &Options, job: &JobOptions) -> Options {
-    let mut tables = options.tables.clone();
+/// Chooses the unit of time spans, and lets the model decide the default size of a folder's pictures.
+fn with_table_defaults(options: &Options, job: &JobOptions) -> Options {
+    let mut tables = options.tables.clone().or_timedeltas_in_days(&options.table);
     if tables.describe(&options.table).is_ok_and(|found| found.format == Format::Images) {
         let encoder = options.base.as_deref().filter(|_| job.tuning.is_encoder);
         if let Some(published) = encoder.and_then(published_picture_size) {
@@ -270,6 +270,14 @@ impl DraftContents {
                 &draft.settings,
             ),
         };
+        let in_days = source.options.tables.columns_in_days(&source.options.table);
+        let units = in_days.iter().map(|name| {
+            Decision::new(
+                Topic::Kind,
+                name,
+                format!("The time spans in column {name:?} are read as days."),
+            )
+        });
         Ok(Self {
             job: job.to_toml().map_err(|error| source.error(&error.to_string()))?,
             summary: printable(&summary),
@@ -277,7 +285,7 @@ impl DraftContents {
             site: source.resolved.site.clone(),
             tables: source.options.tables.clone().with_picture_of_file(source.file),
             skips_unlisted_labels: false,
-            decisions: job.decisions(),
+            decisions: units.chain(job.decisions()).collect(),
         })
     }
 }

@@ -37,6 +37,11 @@ fn results_have_the_index_and_the_label_types_of_their_table() {
 }
 
 #[test]
+fn time_spans_mean_the_same_in_frames_and_in_parquet_files() {
+    run_python_tests(&["scientific/test_timedeltas.py"]);
+}
+
+#[test]
 fn every_spelling_of_a_list_of_codes_gives_the_same_results() {
     // The test starts its daemons with this command, which it finds beside the simulator.
     binaries::path(Program::Tributary);

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::identities::KeyRule;
 use super::sql_settings::SqlSettings;
 use crate::source::column_format::ColumnFormat;
-use crate::source::{ColumnType, Field, Format, Positions, Quoting, Shape, TextRule};
+use crate::source::{ColumnType, Field, Format, Positions, Quoting, Shape, TextRule, Timedeltas};
 
 /// A mapping file.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -55,6 +55,9 @@ pub(super) struct File {
     /// The time zone, such as `America/New_York`, to which timestamps with a UTC offset are converted. If left out, it is the
     /// one under `database`, and UTC for a file.
     pub timezone: Option<String>,
+    /// The unit of a Parquet file's time spans, such as pandas' `timedelta64`: `days`, or `stored` for the seconds,
+    /// milliseconds, microseconds or nanoseconds that the file holds. It is `stored` if left out.
+    pub timedeltas: Option<Timedeltas>,
     /// The name of the worksheet to read, if an Excel workbook has several worksheets.
     pub sheet: Option<String>,
     /// The name of the file to read, if a zip archive contains several data files.

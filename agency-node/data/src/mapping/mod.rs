@@ -48,8 +48,8 @@ pub use crate::error::MappingError;
 use crate::source::column_format::ColumnFormat;
 use crate::source::non_records::ListedValues;
 use crate::source::{
-    Appearance, ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape, Zone,
-    column_key,
+    Appearance, ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape,
+    Timedeltas, Zone, column_key,
 };
 use tributary_value::matching::fold;
 
@@ -76,6 +76,7 @@ pub struct Mapping {
     encoding: Option<&'static Encoding>,
     /// The time zone to which timestamps with a UTC offset are converted, if one is declared.
     zone: Option<Zone>,
+    timedeltas: Timedeltas,
     stated_sql_settings: SqlSettings,
     image_shape: Option<Shape>,
     column_formats: BTreeMap<String, ColumnFormat>,
@@ -189,6 +190,7 @@ impl Mapping {
             detected: fields.found,
             encoding,
             zone,
+            timedeltas: fields.file.timedeltas.unwrap_or_default(),
             stated_sql_settings: fields.database,
             image_shape: fields.file.picture,
             column_formats: fields.written,
@@ -259,6 +261,7 @@ impl Mapping {
             },
             encoding: self.encoding,
             zone: self.zone(),
+            timedeltas: self.timedeltas,
             shape: self.image_shape,
             appearance: self.appearance().unwrap_or(Appearance::Stored),
             types: self.types.clone(),

@@ -12,6 +12,7 @@ mod folder;
 mod lookup;
 mod model_rules;
 mod pictures;
+mod timedeltas;
 
 use std::path::{Path, PathBuf};
 
@@ -25,8 +26,8 @@ use tributary_data::periods::{DateRule, DateSource, PeriodFilter};
 use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::survey::Notation;
 use tributary_data::source::{
-    CsvDialect, Description, Format, Layout, Part, Pattern, Positions, Shape, open_unpacked,
-    table_files, unpacked_name,
+    CsvDialect, Description, Format, Layout, Part, Pattern, Positions, Shape, Timedeltas,
+    open_unpacked, table_files, unpacked_name,
 };
 use tributary_job::spec::{JobSpec, PrivacyMode};
 
@@ -71,6 +72,11 @@ pub struct TableFormat {
     /// `Europe/Berlin`. The default is UTC.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     timezone: Option<String>,
+    /// The unit of a Parquet file's time spans, such as pandas' `timedelta64`: `days`, or `stored` for the unit that the
+    /// file has [default: days in a new job, that of the model in a prediction, and otherwise stored].
+    #[arg(long, value_name = "UNIT")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timedeltas: Option<Timedeltas>,
     /// The worksheet to read, if an Excel workbook has several worksheets.
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
@@ -253,7 +259,7 @@ impl TableFormat {
     }
 
     /// Returns the formats to try, in order, for a new table that is used with a run's model. Derived columns come from
-    /// `run_format`, like the notations. So do missing-value codes, the time zone and the card, unless the table has its
+    /// `run_format`, like the notations. So do missing-value codes, the time zone, the unit of time spans and the card, unless the table has its
     /// own. The other file settings of `run_format` apply only in the second candidate, and only where `self` leaves them
     /// unset.
     pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
@@ -262,6 +268,7 @@ impl TableFormat {
         let without_derived = Self {
             missing: missing.clone(),
             timezone: timezone.cloned(),
+            timedeltas: self.timedeltas.or(run_format.timedeltas),
             picture: self.picture.or(run_format.picture),
             card: run_format.card.clone(),
             trained: run_format.trained.clone(),
@@ -302,6 +309,7 @@ impl TableFormat {
             ("encoding", self.encoding.clone()),
             ("delimiter", self.delimiter.map(String::from)),
             ("timezone", self.timezone.clone()),
+            ("timedeltas", self.reads_days().then(|| "days".to_owned())),
         ] {
             text += &setting
                 .map_or(String::new(), |setting| format!("{name} = {}\n", Value::from(setting)));

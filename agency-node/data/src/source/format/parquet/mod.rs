@@ -4,6 +4,7 @@
 //! Only scalar columns and lists of numbers, texts or structs can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
 //! disk.
 
+mod arrow_schema;
 mod card;
 mod chunk;
 mod lists;
@@ -12,6 +13,7 @@ mod parts;
 mod runs;
 mod schema;
 mod tensors;
+mod timedeltas;
 mod values;
 
 use std::fs::File;
@@ -22,7 +24,9 @@ use ::parquet::basic::Compression;
 use ::parquet::column::reader::ColumnReader;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
+use tributary_value::calendar::SECONDS_PER_DAY;
 
+use self::arrow_schema::ArrowSchema;
 pub use self::card::{EMBEDDED_CARD_KEY, embedded_card};
 use self::chunk::Chunk;
 pub use self::lists::list_of_field;
@@ -30,6 +34,7 @@ use self::lists::{ListReader, column_name, first_leaves};
 use self::objects::{Field, put_objects};
 pub use self::parts::{ParquetFolder, parquet_parts};
 use self::tensors::TensorType;
+pub use self::timedeltas::{Timedeltas, timedelta_columns};
 pub(crate) use self::values::widen_f32;
 use self::values::{ColumnClass, Kind, Values};
 use crate::error::DataError;
@@ -37,7 +42,7 @@ use crate::source::batch::{Batch, MAX_BATCH_ROWS};
 use crate::source::column_format::ColumnFormat;
 use crate::source::dictionary::{Dictionary, MISSING};
 use crate::source::names::Names;
-use crate::source::row::{Cell, Row};
+use crate::source::row::{Cell, Number, Row};
 use crate::source::{ColumnType, ColumnTypes, Notes, Table, Zone};
 
 /// A Parquet file.
@@ -63,6 +68,8 @@ pub struct ParquetTable {
     zone: Zone,
     /// The column types that were stored when the dataset was registered.
     stored_types: ColumnTypes,
+    /// The columns of time spans that are converted to days, each with its number of ticks in a second.
+    timedeltas: Vec<(String, i64)>,
 }
 
 /// A selected column.
@@ -82,13 +89,15 @@ struct Column {
     field: Option<Field>,
 }
 
-/// How typed cells are converted back to the type that their column had at registration.
+/// How typed cells are converted: back to the type that their column had at registration, or to another unit.
 enum Conversion {
     /// Floating point to whole numbers: pandas writes an integer column as floating point if any of its values is
     /// missing.
     ToWhole,
     /// Integers to dates, parsed with this format.
     ToDates(ColumnFormat),
+    /// Time spans to days, which have this many ticks.
+    ToDays(f64),
 }
 
 /// 2^63, the smallest positive floating-point number that does not fit in an `i64`.
@@ -107,6 +116,11 @@ impl Column {
         match &self.conversion {
             None => {}
             Some(Conversion::ToDates(format)) => format.apply_in_zone(row, cell, zone),
+            Some(Conversion::ToDays(ticks_per_day)) => {
+                if let Number::Finite(ticks) = row.number(cell) {
+                    row.set_real(cell, ticks / ticks_per_day);
+                }
+            }
             Some(Conversion::ToWhole) => {
                 if let Cell::Real(number) = row.cell(cell)
                     && number.fract() == 0.0
@@ -144,12 +158,24 @@ impl ParquetTable {
             row,
             zone,
             stored_types,
+            timedeltas: Vec::new(),
         })
     }
 
     /// Sets the time zone to which UTC timestamps are converted.
     pub fn in_zone(self, zone: Zone) -> Self {
         Self { zone, ..self }
+    }
+
+    /// Sets the unit in which time spans are read.
+    pub fn with_timedeltas(self, unit: Timedeltas) -> Self {
+        let timedeltas = match unit {
+            Timedeltas::Stored => Vec::new(),
+            Timedeltas::Days => {
+                ArrowSchema::from_metadata(self.reader.metadata().file_metadata()).durations()
+            }
+        };
+        Self { timedeltas, ..self }
     }
 
     /// Sets the column types that were stored at registration.
@@ -199,7 +225,11 @@ impl ParquetTable {
         let max_level = descriptor.max_def_level();
         let stored = self.stored_types.get(&descriptor.path().string());
         let field = Field::new(self.reader.metadata().file_metadata().schema_descr(), leaf, cell);
+        let timedelta = self.timedeltas.iter().find(|(own, _)| *own == column_name(&descriptor));
+        let to_days =
+            timedelta.map(|(_, ticks)| Conversion::ToDays((ticks * SECONDS_PER_DAY) as f64));
         let conversion = match (stored, ColumnClass::from_descriptor(&descriptor)) {
+            _ if to_days.is_some() => to_days,
             _ if field.is_some() => Some(Conversion::ToWhole),
             (Some(ColumnType::Whole), ColumnClass::Cells(Some(ColumnType::Numbers))) => {
                 Some(Conversion::ToWhole)

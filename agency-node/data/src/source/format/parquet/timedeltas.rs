@@ -1,0 +1,47 @@
+//! Columns of time spans, such as pandas' `timedelta64`. Parquet stores them as whole numbers of seconds, milliseconds,
+//! microseconds or nanoseconds, as the writer chooses, and only the file's Arrow schema says which.
+
+use std::fs::File;
+use std::path::Path;
+use std::str::FromStr;
+
+use ::parquet::file::reader::FileReader as _;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::ParquetTable;
+use super::arrow_schema::ArrowSchema;
+use crate::source::Format;
+
+/// The unit in which time spans are read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Timedeltas {
+    /// The unit of each file. This is the default, because existing jobs and cards state their bounds in it.
+    #[default]
+    Stored,
+    /// Days with a fraction, as in data frames and workbooks.
+    Days,
+}
+
+impl FromStr for Timedeltas {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "stored" => Ok(Self::Stored),
+            "days" => Ok(Self::Days),
+            _ => Err("expected `days` or `stored`"),
+        }
+    }
+}
+
+/// Returns the columns of time spans in a Parquet file. There are none if the file has another format or is unreadable, which
+/// the reader of its rows reports.
+pub fn timedelta_columns(path: &Path) -> Vec<String> {
+    let is_parquet = Format::from_path(path) == Format::Parquet && path.is_file();
+    let table = is_parquet.then(|| ParquetTable::new(File::open(path).ok()?).ok()).flatten();
+    let schema =
+        table.map(|table| ArrowSchema::from_metadata(table.reader.metadata().file_metadata()));
+    schema.iter().flat_map(ArrowSchema::durations).map(|(name, _)| name).collect()
+}
