@@ -97,7 +97,7 @@ enum Conversion {
     /// Integers to dates, parsed with this format.
     ToDates(ColumnFormat),
     /// Time spans to days, which have this many ticks.
-    ToDays(f64),
+    TicksToDays(f64),
 }
 
 /// 2^63, the smallest positive floating-point number that does not fit in an `i64`.
@@ -116,7 +116,7 @@ impl Column {
         match &self.conversion {
             None => {}
             Some(Conversion::ToDates(format)) => format.apply_in_zone(row, cell, zone),
-            Some(Conversion::ToDays(ticks_per_day)) => {
+            Some(Conversion::TicksToDays(ticks_per_day)) => {
                 if let Number::Finite(ticks) = row.number(cell) {
                     row.set_real(cell, ticks / ticks_per_day);
                 }
@@ -227,7 +227,7 @@ impl ParquetTable {
         let field = Field::new(self.reader.metadata().file_metadata().schema_descr(), leaf, cell);
         let timedelta = self.timedeltas.iter().find(|(own, _)| *own == column_name(&descriptor));
         let to_days =
-            timedelta.map(|(_, ticks)| Conversion::ToDays((ticks * SECONDS_PER_DAY) as f64));
+            timedelta.map(|(_, ticks)| Conversion::TicksToDays((ticks * SECONDS_PER_DAY) as f64));
         let conversion = match (stored, ColumnClass::from_descriptor(&descriptor)) {
             _ if to_days.is_some() => to_days,
             _ if field.is_some() => Some(Conversion::ToWhole),
