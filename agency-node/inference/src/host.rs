@@ -8,7 +8,7 @@ use tributary_data::Assets;
 use tributary_data::records::{Records, SelectedRecords};
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
-use tributary_model_files::reading::ReadingRules;
+use tributary_model_files::reading::{ReadingRules, column_names};
 use tributary_training::Trainer;
 
 use crate::error::InferenceError;
@@ -111,6 +111,7 @@ pub(crate) fn read_rows<T>(
     host.read_table((path, rows), model, rules.as_ref(), &mut |source| {
         found = Some(match source.as_records().zip(rules.as_ref()) {
             Some((records, rules)) => {
+                check_timedeltas(records, model.1, rules)?;
                 let combined = source.card_rules().clone().with_fallback(&rules.card);
                 read(&records.clone().with_card_rules(combined))?
             }
@@ -119,6 +120,25 @@ pub(crate) fn read_rows<T>(
         Ok(())
     })?;
     found.ok_or_else(|| InferenceError::file(path, "was not read"))
+}
+
+/// Refuses to give time spans in a file's own unit to a model that has learned them in days. They cannot simply be converted,
+/// because an expression in the mapping may do that already.
+fn check_timedeltas(
+    records: &Records,
+    spec: &DataSpec,
+    rules: &ReadingRules,
+) -> Result<(), InferenceError> {
+    if !rules.has_timedeltas_in_days() {
+        return Ok(());
+    }
+    match records.find_timedeltas_without_unit(&Vec::from_iter(column_names(spec))) {
+        None => Ok(()),
+        Some(column) => Err(InferenceError::Settings(format!(
+            "the model has learned time spans in days, but column {column:?} would be read in the unit that its file stores: add \
+             timedeltas = \"days\" under [file] in the mapping, or \"stored\" if the mapping converts that column itself"
+        ))),
+    }
 }
 
 /// Returns a warning that names the columns on which the agencies' cards differed, according to the model's

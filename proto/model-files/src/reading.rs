@@ -81,6 +81,13 @@ impl ReadingRules {
         Ok(Some(Self { notations: metadata.get(NOTATIONS_KEY).cloned(), ..rules }))
     }
 
+    /// Whether the model has learned time spans in days. Only a simulation records that.
+    #[must_use]
+    pub fn has_timedeltas_in_days(&self) -> bool {
+        let unit = self.tables.as_ref().and_then(|settings| settings.get("timedeltas"));
+        unit.is_some_and(|unit| unit == "days")
+    }
+
     /// Returns the entry for a model's metadata.
     #[must_use]
     pub fn to_entry(&self) -> (String, String) {

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from ._cards import find_card
-from ._frames import column_of, columns_of, is_missing, library_of, name_of
+from ._frames import Column, column_of, columns_of, is_missing, library_of, name_of
 
 #: The elements that one batch, and so one row group of the file, holds unless a single record has more.
 ELEMENTS_PER_BATCH = 1 << 21
@@ -51,6 +51,14 @@ def has_arrays(data: Any) -> bool:
 def lacks_card(data: Any) -> bool:
     """Whether ``data`` is in memory, or is a NumPy file without a card."""
     return not isinstance(data, (str, os.PathLike)) or (has_arrays(data) and not find_card(Path(data).expanduser()))
+
+
+def scalar_columns(data: Any) -> list[Column]:
+    """The columns of a frame, or the series and lists of a dictionary. Files, datasets and bare arrays have none."""
+    if isinstance(data, Mapping):
+        series = {name: each for name, each in data.items() if getattr(each, "ndim", 1) == 1 and not hasattr(each, "detach")}
+        return [column_of(name_of(name), each) for name, each in series.items()]
+    return columns_of(data) if hasattr(data, "columns") else []
 
 
 def write_table(

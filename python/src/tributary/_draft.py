@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from . import _network_data, _settings, _training
-from ._arrays import _is_dataset
+from ._arrays import _is_dataset, scalar_columns
 from ._cards import card_path
 from ._experiment import partitions
-from ._frames import cell_text, is_missing, write_csv
+from ._frames import cell_text, is_missing, timedelta_options, write_csv
 from ._given import Given
 from ._networks import Program
 from ._scenario import GIVEN
@@ -22,7 +22,7 @@ from .run import check_options
 ROLES = ("target", "duration", "site", "person", "exposure")
 #: The arguments that say which part of a file to read.
 FILE_PARTS = ("sheet", "member", "layout", "lines_above", "positions", "pattern", "picture")
-FORMATS = ("delimiter", "decimal", "encoding", "skip_rows", *FILE_PARTS, "date", "first_year")
+FORMATS = ("delimiter", "decimal", "encoding", "skip_rows", *FILE_PARTS, "date", "first_year", "timedeltas")
 #: The arguments that list columns.
 CHOICES = ("keep", "ignore", "category", "number", "text", "multilabel", "empty_means_none")
 #: The other arguments of a draft.
@@ -108,8 +108,7 @@ class Draft:
             **{name: given.label_text(own[name]) for name in ("positive", "event")},
             **{name: own[name] for name in ("kind", "family", "keep_all", "timezone", "hours")},
             **formats,
-            # The model must read the time spans of a Parquet file as it has read those of this frame.
-            "timedeltas": "days" if any(column.holds_timedeltas() for column in given.columns or ()) else None,
+            **timedelta_options(scalar_columns(own["table"]) if self._program else given.columns or ()),
             "target": given.targets,
             "codes": _training.codes_file(own["codes"], folder),
             "missing": own["missing"] if isinstance(own["missing"], Mapping) else _texts(own["missing"]),

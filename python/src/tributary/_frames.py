@@ -186,6 +186,11 @@ def column_of(name: str, values: Any) -> Column:
     return Column(name, list(series))
 
 
+def timedelta_options(columns: Iterable[Column]) -> dict[str, str]:
+    """The options with which a new model reads the time spans of a Parquet file as it has read those of these columns."""
+    return {"timedeltas": "days"} if any(column.holds_timedeltas() for column in columns) else {}
+
+
 def write_csv(path: Path, columns: Sequence[Column]) -> Path:
     """Writes columns of equal length as CSV, with a line for every row, even one without any value."""
     path.parent.mkdir(parents=True, exist_ok=True)

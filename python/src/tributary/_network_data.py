@@ -66,7 +66,7 @@ def as_file(
         for source in filter(None, [file, find_card(file)]):
             (agency / source.name).symlink_to(source)
         name = card_path(file).name.removesuffix(".card.toml")
-        options = {**formats, "data": folder, "json": True, "progress": None}
+        options = {**formats, "data": folder, "for_job": True, "json": True, "progress": None}
         tables = json.loads(call("catalogue tables", Path(name), None, options, without_progress(notes=False)).text)
     cards = [table["columns"] for table in tables]
     columns = columns_of_cards(cards, ())

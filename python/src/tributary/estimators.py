@@ -36,6 +36,7 @@ from ._frames import (
     has_names,
     is_missing,
     library_of,
+    timedelta_options,
     unused_name,
     write_csv,
 )
@@ -172,7 +173,7 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
         changes = self._settings(settings)
         table = _with_usable_names(features, hasattr(self, "feature_names_in_"))
         names = [column.name for column in table]
-        options = {**options, **_types(table), "family": self.family, "keep_all": True, "skip_rows": "none"}
+        options = {**options, **_types(table), **timedelta_options(table), "family": self.family, "keep_all": True, "skip_rows": "none"}
         for role, values in roles.items():
             if values is not None:
                 table.append(_role_column(role, values, table))

@@ -121,6 +121,7 @@ def fit(
     first_year: Optional[int] = None,
     encoding: Optional[str] = None,
     timezone: Optional[str] = None,
+    timedeltas: Optional[str] = None,
     sheet: Optional[str] = None,
     member: Optional[str] = None,
     layout: Optional[AnyPath] = None,
@@ -221,6 +222,8 @@ def fit(
         first_year: The earliest year that a two-digit year can mean.
         encoding: The encoding of a text file that is not UTF-8.
         timezone: The time zone of timestamps.
+        timedeltas: The unit of a Parquet file's time spans: ``"days"``, or ``"stored"`` for the file's own unit. The default is
+            days, unless a card describes such a column.
         sheet: The worksheet of an Excel workbook that has several.
         member: The file to read in a zip archive that has several.
         layout: For fixed-width text, a CSV file with the columns ``name``, ``start`` and ``end`` or ``width``.

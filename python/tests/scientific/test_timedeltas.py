@@ -7,7 +7,10 @@ from pathlib import Path
 
 import numpy
 import pandas
+import polars
+import torch
 import tributary
+from tributary.estimators import FederatedClassifier
 
 UNITS = ("s", "ms", "us", "ns")
 
@@ -27,8 +30,14 @@ class Timedeltas(unittest.TestCase):
         frame.astype({"stay": f"timedelta64[{unit}]"}).to_parquet(self.folder / name, index=False)
         return self.folder / name
 
-    def fit(self, table, name):
-        return tributary.fit(table, "y", epsilon=None, rounds=10, seed=1, out=self.folder / name, no_comparisons=True)
+    def fit(self, table, name, target="y", **options):
+        return tributary.fit(table, target, epsilon=None, rounds=10, seed=1, out=self.folder / name, no_comparisons=True, **options)
+
+    def assert_same_for_every_unit(self, predict):
+        expected = numpy.asarray(predict(self.frame))
+        self.assertGreater(numpy.ptp(expected), 0.1)
+        for unit, file in self.files.items():
+            numpy.testing.assert_allclose(numpy.asarray(predict(file)), expected, rtol=1e-5, err_msg=unit)
 
     def test_predictions_do_not_depend_on_the_unit_of_either_table(self):
         (self.folder / "parts").mkdir()
@@ -43,7 +52,58 @@ class Timedeltas(unittest.TestCase):
 
     def test_a_card_in_the_stored_unit_keeps_its_meaning(self):
         (self.folder / "s.card.toml").write_text("columns.stay.number = { min = 0, max = 864000 }")
-        model = self.fit(self.files["s"], "with-card")
+        with self.assertWarnsRegex(tributary.TributaryWarning, "in the unit that each file stores"):
+            model = self.fit(self.files["s"], "with-card")
         in_seconds = model.predict_proba(self.frame.assign(stay=self.frame["stay"].dt.total_seconds()))[:, 1]
         numpy.testing.assert_allclose(model.predict_proba(self.files["s"])[:, 1], in_seconds)
         self.assertGreater(in_seconds[self.hours > 160].mean(), in_seconds[self.hours < 140].mean() + 0.3)
+
+    def test_a_card_in_days_or_with_a_hidden_column_allows_days(self):
+        file = self.write(self.frame.assign(wait=self.frame["stay"]), "ms", "other.parquet")
+        (self.folder / "other.card.toml").write_text("columns.wait.hidden = true")
+        self.assert_same_for_every_unit(self.fit(file, "hidden").predict_proba)
+        (self.folder / "other.card.toml").write_text("columns.stay.number = { min = 0, max = 10 }")
+        self.assert_same_for_every_unit(self.fit(file, "in-days", timedeltas="days", ignore="wait").predict_proba)
+
+    def test_a_target_is_predicted_in_days_unless_the_stored_unit_is_chosen(self):
+        file = self.write(self.frame.dropna(), "s", "complete.parquet")
+        for unit, per_hour in {None: 1 / 24, "stored": 3600}.items():
+            model = self.fit(file, f"target-{unit}", "stay", kind="continuous", timedeltas=unit)
+            self.assertAlmostEqual(model.predict(file).mean() / per_hour, self.hours.mean(), delta=10)
+
+    def test_a_network_learns_the_same_from_a_file_as_from_a_frame(self):
+        # Without 0 in its range, a missing span is replaced by the middle of the range.
+        later = self.frame.assign(stay=self.frame["stay"] + pandas.Timedelta(days=1))
+        predictions = []
+        for name, table in {"frame": later, "file": self.write(later, "ns", "later.parquet")}.items():
+            torch.manual_seed(1)
+            model = self.fit(table, f"network-{name}", "x", model=torch.nn.Linear(1, 1), inputs=["stay"])
+            predictions.append(numpy.asarray(model.predict(later)))
+            for other in (self.write(later, "ms", "ms-later.parquet"), polars.from_pandas(later)):
+                numpy.testing.assert_allclose(numpy.asarray(model.predict(other)), predictions[-1], atol=1e-5, err_msg=name)
+        self.assertGreater(numpy.ptp(predictions[0]), 0.1)
+        numpy.testing.assert_allclose(*predictions, atol=0.01)
+
+    def test_the_model_of_an_estimator_reads_days(self):
+        estimator = FederatedClassifier(epsilon=None).fit(self.frame[["stay", "x"]], self.frame["y"])
+        self.assert_same_for_every_unit(estimator.model_.predict_proba)
+
+    def test_agencies_with_different_units_are_pooled_in_days(self):
+        for at, unit in enumerate(UNITS):
+            (self.folder / "agencies" / unit).mkdir(parents=True)
+            self.write(self.frame[at::4], unit, f"agencies/{unit}/stays.parquet")
+        federation = tributary.local(self.folder / "agencies", progress=False)
+        federation.jobs_folder = self.folder / "jobs"
+        model = federation.fit("stays", "y", epsilon=None, rounds=10).wait()
+        self.assert_same_for_every_unit(model.predict_proba)
+        risks = numpy.asarray(model.predict_proba(self.frame))[:, 1]
+        self.assertGreater(risks[self.hours > 160].mean(), risks[self.hours < 140].mean() + 0.3)
+
+    def test_a_mapping_must_state_the_unit_for_a_model_in_days(self):
+        model, mapping = self.fit(self.frame, "for-mappings"), self.folder / "mapping.toml"
+        mapping.write_text("")
+        with self.assertRaisesRegex(tributary.SimulationError, 'add timedeltas = "days"'):
+            model.predict_proba(self.files["s"], mapping=mapping)
+        for text in ('file.timedeltas = "days"', 'file.timedeltas = "stored"\ncolumns.stay = "stay / 86400"'):
+            mapping.write_text(text)
+            numpy.testing.assert_allclose(model.predict_proba(self.files["s"], mapping=mapping), model.predict_proba(self.frame))

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_arguments::ListOptions;
 use tributary_data::source::Format;
-use tributary_decisions::{ListAnswers, Topic};
+use tributary_decisions::ListAnswers;
 use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, is_classifier, summarise};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{
@@ -179,9 +179,9 @@ fn draft(
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
     let is_tuning = options.base.is_some() && !is_classifier(job);
-    let options = with_table_defaults(options, job);
+    let (completed, units) = with_table_defaults(options, job);
     let mut answered = job.clone();
-    let contents = with_source(&options, job, &NumberColumns::every(), |mut source| {
+    let contents = with_source(&completed, job, &NumberColumns::every(), |mut source| {
         if options.network.is_none() && !is_tuning {
             answered.lists = source.survey_lists(ask)?;
             if answered.lists != job.lists {
@@ -189,17 +189,18 @@ fn draft(
             }
         }
         let source = &source;
-        let contents = match (&options.network, &options.base) {
+        let mut contents = match (&options.network, &options.base) {
             (Some(model), _) => network::draft(source, model),
             (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
             (None, Some(_)) => tuning::draft(source),
             (None, None) => prediction::draft(source, &source.resolved, ask),
         }?;
         source.check_encoding(&contents.job)?;
+        contents.decisions.splice(..0, units);
         Ok(Some(contents))
     })?;
     // The user's answers change how the table is read.
-    contents.map_or_else(|| draft(&options, &answered, ask), Ok)
+    contents.map_or_else(|| draft(options, &answered, ask), Ok)
 }
 
 /// Returns the descriptions of the table's columns as a network reads them, as JSON.
@@ -208,15 +209,17 @@ fn draft(
 /// If the table cannot be read.
 pub fn describe(options: &Options) -> Result<String, SimulationError> {
     let job = options.for_job();
-    with_source(&with_table_defaults(options, &job), &job, &NumberColumns::every(), |source| {
+    let (options, _) = with_table_defaults(options, &job);
+    with_source(&options, &job, &NumberColumns::every(), |source| {
         Ok(serde_json::json!(network::propose(&source, source.names.clone())?.codebook.columns)
             .to_string())
     })
 }
 
-/// Chooses the unit of time spans, and lets the model decide the default size of a folder's pictures.
-fn with_table_defaults(options: &Options, job: &JobOptions) -> Options {
-    let mut tables = options.tables.clone().or_timedeltas_in_days(&options.table);
+/// Chooses the unit of time spans, and lets the model decide the default size of a folder's pictures. Also returns
+/// the decisions about that unit.
+fn with_table_defaults(options: &Options, job: &JobOptions) -> (Options, Vec<Decision>) {
+    let (mut tables, units) = options.tables.clone().or_timedeltas_in_days(&[&options.table]);
     if tables.describe(&options.table).is_ok_and(|found| found.format == Format::Images) {
         let encoder = options.base.as_deref().filter(|_| job.tuning.is_encoder);
         if let Some(published) = encoder.and_then(published_picture_size) {
@@ -226,7 +229,7 @@ fn with_table_defaults(options: &Options, job: &JobOptions) -> Options {
         }
         tables = tables.or_picture(options.network.as_deref().and_then(network::picture_size));
     }
-    Options { tables, ..options.clone() }
+    (Options { tables, ..options.clone() }, units)
 }
 
 /// Opens the table, in which the columns `numbers` may hold numbers, and passes it to `work`.
@@ -270,14 +273,6 @@ impl DraftContents {
                 &draft.settings,
             ),
         };
-        let in_days = source.options.tables.columns_in_days(&source.options.table);
-        let units = in_days.iter().map(|name| {
-            Decision::new(
-                Topic::Kind,
-                name,
-                format!("The time spans in column {name:?} are read as days."),
-            )
-        });
         Ok(Self {
             job: job.to_toml().map_err(|error| source.error(&error.to_string()))?,
             summary: printable(&summary),
@@ -285,7 +280,7 @@ impl DraftContents {
             site: source.resolved.site.clone(),
             tables: source.options.tables.clone().with_picture_of_file(source.file),
             skips_unlisted_labels: false,
-            decisions: units.chain(job.decisions()).collect(),
+            decisions: job.decisions(),
         })
     }
 }

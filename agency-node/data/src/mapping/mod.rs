@@ -76,7 +76,7 @@ pub struct Mapping {
     encoding: Option<&'static Encoding>,
     /// The time zone to which timestamps with a UTC offset are converted, if one is declared.
     zone: Option<Zone>,
-    timedeltas: Timedeltas,
+    timedeltas: Option<Timedeltas>,
     stated_sql_settings: SqlSettings,
     image_shape: Option<Shape>,
     column_formats: BTreeMap<String, ColumnFormat>,
@@ -190,7 +190,7 @@ impl Mapping {
             detected: fields.found,
             encoding,
             zone,
-            timedeltas: fields.file.timedeltas.unwrap_or_default(),
+            timedeltas: fields.file.timedeltas,
             stated_sql_settings: fields.database,
             image_shape: fields.file.picture,
             column_formats: fields.written,
@@ -261,7 +261,7 @@ impl Mapping {
             },
             encoding: self.encoding,
             zone: self.zone(),
-            timedeltas: self.timedeltas,
+            timedeltas: self.timedeltas.unwrap_or_default(),
             shape: self.image_shape,
             appearance: self.appearance().unwrap_or(Appearance::Stored),
             types: self.types.clone(),
@@ -303,6 +303,11 @@ impl Mapping {
         Some(format!(
             "the card lists {names}, but --skip-rows skips such rows. Remove that rule if they belong in the results"
         ))
+    }
+
+    /// Whether `[file]` says in which unit time spans are read.
+    pub(crate) fn states_timedeltas(&self) -> bool {
+        self.timedeltas.is_some()
     }
 
     /// Returns the table's location within the file (sheet, archive member, layout and lines to skip), as declared

@@ -4,7 +4,9 @@
 use super::Records;
 use crate::DataError;
 use crate::mapping::MappedTable;
-use crate::source::{Format, LABEL, Number, PERSON, Row, Table as _};
+use crate::source::{
+    Format, LABEL, Number, PERSON, Row, Table as _, column_key, timedelta_columns,
+};
 
 /// Statistics of a column, for the data's owner only.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -35,6 +37,16 @@ impl Records {
     /// Returns the source columns from which a job's column is derived.
     pub fn source_columns(&self, column: &str) -> Vec<String> {
         self.mapping.inputs(column)
+    }
+
+    /// Returns a source of these job `columns` that holds time spans, if the mapping does not say in which unit to read them.
+    pub fn find_timedeltas_without_unit(&self, columns: &[String]) -> Option<String> {
+        if self.mapping.states_timedeltas() {
+            return None;
+        }
+        let sources = columns.iter().flat_map(|column| self.source_columns(column));
+        let keys = Vec::from_iter(sources.map(|name| column_key(&name)));
+        timedelta_columns(&self.files()).into_iter().find(|name| keys.contains(&column_key(name)))
     }
 
     /// Whether the records are a folder's files, which have the column [`FILE_NAME`](crate::source::FILE_NAME).

@@ -10,10 +10,12 @@ use std::path::Path;
 use serde::Serialize;
 use tributary_catalogue::ColumnCard;
 use tributary_data::source::{column_key, table_name};
+use tributary_decisions::Decision;
 
 use super::card::write_pooled_card;
 use super::columns::{ColumnRequest, UnusedLevels};
 use super::files::{Tables, entries};
+use super::table::AgencyTable;
 use crate::error::SimulationError;
 use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::tables::user_tables::{
@@ -126,6 +128,21 @@ fn with_exact_bounds(mut card: ColumnCard) -> ColumnCard {
         (number.min, number.max) = (only, only);
     }
     card
+}
+
+/// Returns the settings with which a new job reads the agencies' files of `table`, and the decisions that they include.
+///
+/// # Errors
+/// If no agency has the table.
+pub fn settings_for_job(
+    folder: &Path,
+    table: &str,
+    settings: &TableFormat,
+) -> Result<(TableFormat, Vec<Decision>), SimulationError> {
+    settings.check_options()?;
+    let tables = Tables::find(folder, table, settings)?;
+    let paths = Vec::from_iter(tables.agencies.iter().map(AgencyTable::path));
+    Ok(settings.clone().or_timedeltas_in_days(&paths))
 }
 
 /// The result of [`pool`].

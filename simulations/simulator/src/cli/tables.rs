@@ -24,6 +24,9 @@ pub struct TablesArgs {
     /// With --pool, keep the length that the cards give this column of texts. Repeatable.
     #[arg(long, value_name = "COLUMN", requires = "pool", hide = true)]
     pub text: Vec<String>,
+    /// Read the table as a new job does, and not as a query does. They differ in the unit of time spans.
+    #[arg(long, requires = "table", conflicts_with = "write_card", hide = true)]
+    pub for_job: bool,
     /// Instead of showing the columns, write them into the new file DATADIR/TABLE.card.toml for you to edit. Local
     /// commands read the table with that card.
     #[arg(long, requires = "table", conflicts_with_all = ["pool", "json"])]

@@ -1,6 +1,7 @@
 //! `tributary catalogue tables`: the catalogue of a folder of local tables.
 
 use anyhow::Result;
+use tributary_drafting::Decision;
 use tributary_federation::query::catalogue::{self, LocalTable, PooledRoles};
 use tributary_federation::query::write_card;
 use tributary_federation::tables::user_tables::NumberColumns;
@@ -16,8 +17,15 @@ pub fn run(args: &TablesArgs) -> Result<()> {
         (Some(table), Some(out)) => {
             let roles = PooledRoles { optional: &args.optional, texts: &args.text };
             let numbers = NumberColumns::every();
-            let pooled =
-                catalogue::pool_for_job(&args.data, table, &args.files, &numbers, roles, out)?;
+            let (files, decisions) = catalogue::settings_for_job(&args.data, table, &args.files)?;
+            for Decision { text, warning, .. } in decisions {
+                if warning {
+                    warning!("dataset_cards", "{text}").emit();
+                } else {
+                    note!("local_tables", "{text}").emit();
+                }
+            }
+            let pooled = catalogue::pool_for_job(&args.data, table, &files, &numbers, roles, out)?;
             if !pooled.left_out.is_empty() {
                 let names = printable(&pooled.left_out.join(", "));
                 note!("columns_omitted", "omitted columns that some agency lacks: {names}").emit();
@@ -40,6 +48,11 @@ pub fn run(args: &TablesArgs) -> Result<()> {
                 written.path.display()
             );
             return Ok(());
+        }
+        (Some(table), None) if args.for_job => {
+            // The draft of the job shows the decisions.
+            let (files, _) = catalogue::settings_for_job(&args.data, table, &args.files)?;
+            catalogue::describe(&args.data, table, &files)?
         }
         (Some(table), None) => catalogue::describe(&args.data, table, &args.files)?,
         (None, _) => {

@@ -38,6 +38,7 @@ pub use self::timedeltas::{Timedeltas, timedelta_columns};
 pub(crate) use self::values::widen_f32;
 use self::values::{ColumnClass, Kind, Values};
 use crate::error::DataError;
+use crate::source::Format;
 use crate::source::batch::{Batch, MAX_BATCH_ROWS};
 use crate::source::column_format::ColumnFormat;
 use crate::source::dictionary::{Dictionary, MISSING};
@@ -160,6 +161,14 @@ impl ParquetTable {
             stored_types,
             timedeltas: Vec::new(),
         })
+    }
+
+    /// Opens a file for its metadata. Returns `None` if it has another format or is unreadable.
+    fn open_if_parquet(path: &Path) -> Option<Self> {
+        if Format::from_path(path) != Format::Parquet || !path.is_file() {
+            return None;
+        }
+        Self::new(File::open(path).ok()?).ok()
     }
 
     /// Sets the time zone to which UTC timestamps are converted.

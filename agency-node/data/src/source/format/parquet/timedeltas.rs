@@ -1,8 +1,8 @@
 //! Columns of time spans, such as pandas' `timedelta64`. Parquet stores them as whole numbers of seconds, milliseconds,
 //! microseconds or nanoseconds, as the writer chooses, and only the file's Arrow schema says which.
 
-use std::fs::File;
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use ::parquet::file::reader::FileReader as _;
@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use super::ParquetTable;
 use super::arrow_schema::ArrowSchema;
-use crate::source::Format;
 
 /// The unit in which time spans are read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -36,12 +35,11 @@ impl FromStr for Timedeltas {
     }
 }
 
-/// Returns the columns of time spans in a Parquet file. There are none if the file has another format or is unreadable, which
+/// Returns the columns of time spans in the files of a table. A file has none if it is not Parquet or is unreadable, which
 /// the reader of its rows reports.
-pub fn timedelta_columns(path: &Path) -> Vec<String> {
-    let is_parquet = Format::from_path(path) == Format::Parquet && path.is_file();
-    let table = is_parquet.then(|| ParquetTable::new(File::open(path).ok()?).ok()).flatten();
-    let schema =
-        table.map(|table| ArrowSchema::from_metadata(table.reader.metadata().file_metadata()));
-    schema.iter().flat_map(ArrowSchema::durations).map(|(name, _)| name).collect()
+pub fn timedelta_columns(files: &[PathBuf]) -> BTreeSet<String> {
+    let tables = files.iter().filter_map(|path| ParquetTable::open_if_parquet(path));
+    let schemas =
+        tables.map(|table| ArrowSchema::from_metadata(table.reader.metadata().file_metadata()));
+    schemas.flat_map(|schema| schema.durations()).map(|(name, _)| name).collect()
 }
