@@ -6,6 +6,9 @@ import os
 from typing import Any
 from unittest import mock
 
+import numpy
+import pandas
+import pyarrow
 import tokenizers
 import torch
 import transformers
@@ -59,6 +62,22 @@ class Networks(Verbs):
         adapted = shared.adapt(own, test=test, target="old", progress=False)
         self.assertGreater(adapted.scores["tasks"][0]["adapted"], 0.95)
         self.assertGreater((adapted.predict_proba(test)["old"].round() == test["old"]).mean(), 0.85)
+
+    def test_a_network_learns_time_spans_in_days_from_a_file_as_from_a_frame(self) -> None:
+        # Without 0 in its range, a missing span is replaced by the middle of the range.
+        days = numpy.linspace(1, 9, 100).round(1)
+        frame = pandas.DataFrame({"stay": pandas.Series(pandas.to_timedelta(days, "D").round("s")).mask(days == 5), "cost": days / 9})
+        for unit in ("ns", "s"):
+            frame.astype({"stay": f"timedelta64[{unit}]"}).to_parquet(self.folder / f"{unit}.parquet", index=False)
+        predictions = []
+        for table in (frame, self.folder / "ns.parquet"):
+            torch.manual_seed(1)
+            model = tributary.fit(table, "cost", model=torch.nn.Linear(1, 1), inputs=["stay"], **QUICK)
+            predictions.append(numpy.asarray(model.predict(frame)))
+            for other in (self.folder / "s.parquet", pyarrow.table(frame)):
+                numpy.testing.assert_allclose(numpy.asarray(model.predict(other)), predictions[-1], atol=1e-5)
+        self.assertGreater(numpy.ptp(predictions[0]), 0.1)
+        numpy.testing.assert_allclose(*predictions, atol=1e-4)
 
     def test_pretrained(self) -> None:
         self.cross(self.tune_language_model(), NO_LABEL)

@@ -7,8 +7,6 @@ from pathlib import Path
 
 import numpy
 import pandas
-import polars
-import torch
 import tributary
 from tributary.estimators import FederatedClassifier
 
@@ -68,21 +66,8 @@ class Timedeltas(unittest.TestCase):
     def test_a_target_is_predicted_in_days_unless_the_stored_unit_is_chosen(self):
         file = self.write(self.frame.dropna(), "s", "complete.parquet")
         for unit, per_hour in {None: 1 / 24, "stored": 3600}.items():
-            model = self.fit(file, f"target-{unit}", "stay", kind="continuous", timedeltas=unit)
+            model = self.fit(file, f"target-{unit}", "stay", kind="number", timedeltas=unit)
             self.assertAlmostEqual(model.predict(file).mean() / per_hour, self.hours.mean(), delta=10)
-
-    def test_a_network_learns_the_same_from_a_file_as_from_a_frame(self):
-        # Without 0 in its range, a missing span is replaced by the middle of the range.
-        later = self.frame.assign(stay=self.frame["stay"] + pandas.Timedelta(days=1))
-        predictions = []
-        for name, table in {"frame": later, "file": self.write(later, "ns", "later.parquet")}.items():
-            torch.manual_seed(1)
-            model = self.fit(table, f"network-{name}", "x", model=torch.nn.Linear(1, 1), inputs=["stay"])
-            predictions.append(numpy.asarray(model.predict(later)))
-            for other in (self.write(later, "ms", "ms-later.parquet"), polars.from_pandas(later)):
-                numpy.testing.assert_allclose(numpy.asarray(model.predict(other)), predictions[-1], atol=1e-5, err_msg=name)
-        self.assertGreater(numpy.ptp(predictions[0]), 0.1)
-        numpy.testing.assert_allclose(*predictions, atol=0.01)
 
     def test_the_model_of_an_estimator_reads_days(self):
         estimator = FederatedClassifier(epsilon=None).fit(self.frame[["stay", "x"]], self.frame["y"])
@@ -104,6 +89,6 @@ class Timedeltas(unittest.TestCase):
         mapping.write_text("")
         with self.assertRaisesRegex(tributary.SimulationError, 'add timedeltas = "days"'):
             model.predict_proba(self.files["s"], mapping=mapping)
-        for text in ('file.timedeltas = "days"', 'file.timedeltas = "stored"\ncolumns.stay = "stay / 86400"'):
+        for text in ('file.timedeltas = "days"', 'file.timedeltas = "stored"\ncolumns.stay.expr = "stay / 86400"'):
             mapping.write_text(text)
             numpy.testing.assert_allclose(model.predict_proba(self.files["s"], mapping=mapping), model.predict_proba(self.frame))
