@@ -267,8 +267,10 @@ def _pandas_column(name: str, values: Any) -> Column:
     dtype = series.dtype
     if isinstance(dtype, pandas.CategoricalDtype):
         # Code -1 is a missing cell, and picks the last entry.
-        categories = [*_pandas_column(name, dtype.categories).values, None]
-        return Column(name, [categories[code] for code in series.cat.codes.tolist()], is_category=True, levels=categories[:-1])
+        levels = _pandas_column(name, dtype.categories)
+        categories = [*levels.values, None]
+        cells = [categories[code] for code in series.cat.codes.tolist()]
+        return Column(name, cells, is_category=True, levels=categories[:-1], is_in_days=levels.is_in_days)
     if isinstance(dtype, numpy.dtype) and dtype.kind in "biufm":
         return column_of(name, series.to_numpy())
     cells = [None if missing else value for value, missing in zip(series, series.isna().tolist())]

@@ -55,6 +55,8 @@ class Timedeltas(unittest.TestCase):
         in_seconds = model.predict_proba(self.frame.assign(stay=self.frame["stay"].dt.total_seconds()))[:, 1]
         numpy.testing.assert_allclose(model.predict_proba(self.files["s"])[:, 1], in_seconds)
         self.assertGreater(in_seconds[self.hours > 160].mean(), in_seconds[self.hours < 140].mean() + 0.3)
+        with self.assertRaisesRegex(ValueError, "in the unit of its Parquet file"):
+            model.predict_proba(self.frame)
 
     def test_a_card_in_days_or_with_a_hidden_column_allows_days(self):
         file = self.write(self.frame.assign(wait=self.frame["stay"]), "ms", "other.parquet")
@@ -73,11 +75,30 @@ class Timedeltas(unittest.TestCase):
         estimator = FederatedClassifier(epsilon=None).fit(self.frame[["stay", "x"]], self.frame["y"])
         self.assert_same_for_every_unit(estimator.model_.predict_proba)
 
-    def test_agencies_with_different_units_are_pooled_in_days(self):
+    def test_a_categorical_column_of_time_spans_is_read_in_days(self):
+        self.frame["stay"] = self.frame["stay"].dt.round("2D")
+        self.files = {"ms": self.write(self.frame, "ms", "rounded.parquet")}
+        self.assert_same_for_every_unit(self.fit(self.frame.astype({"stay": "category"}), "categorical").predict_proba)
+
+    def write_agencies(self):
         for at, unit in enumerate(UNITS):
             (self.folder / "agencies" / unit).mkdir(parents=True)
             self.write(self.frame[at::4], unit, f"agencies/{unit}/stays.parquet")
-        federation = tributary.local(self.folder / "agencies", progress=False)
+        return self.folder / "agencies"
+
+    def test_a_query_does_not_mix_the_units_of_agencies(self):
+        folder, sql = self.write_agencies(), "select count(*) from stays where stay > 7.5"
+        federation = tributary.local(folder, progress=False)
+        with self.assertRaisesRegex(RuntimeError, "in different units"):
+            federation.query(sql, epsilon=None)
+        with self.assertRaisesRegex(RuntimeError, "in different units"):
+            federation.regress("y ~ stay", "stays", epsilon=None)
+        self.assertEqual(federation.query("select count(*) from stays where y = 1", epsilon=None).iloc[0, 0], self.frame["y"].sum())
+        in_days = tributary.local(folder, progress=False, timedeltas="days")
+        self.assertEqual(in_days.query(sql, epsilon=None).iloc[0, 0], (self.hours > 180).sum())
+
+    def test_agencies_with_different_units_are_pooled_in_days(self):
+        federation = tributary.local(self.write_agencies(), progress=False)
         federation.jobs_folder = self.folder / "jobs"
         model = federation.fit("stays", "y", epsilon=None, rounds=10).wait()
         self.assert_same_for_every_unit(model.predict_proba)

@@ -46,7 +46,7 @@ impl Records {
         }
         let sources = columns.iter().flat_map(|column| self.source_columns(column));
         let keys = Vec::from_iter(sources.map(|name| column_key(&name)));
-        timedelta_columns(&self.files()).into_iter().find(|name| keys.contains(&column_key(name)))
+        timedelta_columns(&self.files()).into_keys().find(|name| keys.contains(&column_key(name)))
     }
 
     /// Whether the records are a folder's files, which have the column [`FILE_NAME`](crate::source::FILE_NAME).

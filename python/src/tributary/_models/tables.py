@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Union
 
-from .._arrays import lacks_card, write_table
+from .._arrays import lacks_card, scalar_columns, write_table
 from .._cards import find_card
 from .._frames import columns_of, has_names, library_of
 from .._messages import warn
@@ -102,6 +102,7 @@ def to_file(files: ModelFiles, table: Table, folder: Path, options: Mapping[str,
     """The file of a table with named columns: its own, or a new one in ``folder``."""
     if is_language_model(files.description):
         return texts_file(table, folder, options.get("pattern"))
+    _check_timedeltas(files.description, table)
     if has_own_loss(files.description) or files.description["data"].get("arrays_as_pixels"):
         # The programs apply the rules in a model's file, but not the fill values beside a model of an earlier release.
         beside = files.parse(FILL_VALUES_FILE)
@@ -116,3 +117,15 @@ def to_file(files: ModelFiles, table: Table, folder: Path, options: Mapping[str,
                 if name in input_columns(files.description)
             ])
     return table_file(table, folder / "table.csv", options.get("encoding"), options.get("pattern"))
+
+
+def _check_timedeltas(description: Mapping[str, Any], table: Table) -> None:
+    """Refuses time spans in memory, which are written as days, for a model that has learned in the unit of a Parquet file."""
+    if description.get("reading", {}).get("tables", {}).get("timedeltas") != "stored":
+        return
+    for column in scalar_columns(table):
+        if column.name in input_columns(description) and column.holds_timedeltas():
+            raise ValueError(
+                f"the model has learned column {column.name!r} in the unit of its Parquet file, and not in days: convert the "
+                'time spans to numbers in that unit, or fit again with timedeltas="days"'
+            )

@@ -15,7 +15,6 @@ use tributary_decisions::Decision;
 use super::card::write_pooled_card;
 use super::columns::{ColumnRequest, UnusedLevels};
 use super::files::{Tables, entries};
-use super::table::AgencyTable;
 use crate::error::SimulationError;
 use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::tables::user_tables::{
@@ -141,8 +140,7 @@ pub fn settings_for_job(
 ) -> Result<(TableFormat, Vec<Decision>), SimulationError> {
     settings.check_options()?;
     let tables = Tables::find(folder, table, settings)?;
-    let paths = Vec::from_iter(tables.agencies.iter().map(AgencyTable::path));
-    Ok(settings.clone().or_timedeltas_in_days(&paths))
+    Ok(settings.clone().or_timedeltas_in_days(&tables.paths()))
 }
 
 /// The result of [`pool`].

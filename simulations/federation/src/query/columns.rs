@@ -134,6 +134,7 @@ impl Tables {
         &mut self,
         request: &ColumnRequest<'_>,
     ) -> Result<Described, SimulationError> {
+        request.settings.check_timedeltas(&self.paths(), request.columns)?;
         let headers: Vec<Vec<String>> = self.agencies.iter().map(AgencyTable::names).collect();
         let mut seen = BTreeSet::new();
         let names = request.columns.iter().map(|name| self.spelling(name, &headers));

@@ -85,6 +85,11 @@ impl Tables {
         Ok(Self { agencies, without_table: without })
     }
 
+    /// Returns the path of each agency's table.
+    pub(super) fn paths(&self) -> Vec<&Path> {
+        self.agencies.iter().map(AgencyTable::path).collect()
+    }
+
     /// Returns a note on the agencies that lack the table.
     pub(super) fn notes(&self) -> Vec<String> {
         if self.without_table.is_empty() {

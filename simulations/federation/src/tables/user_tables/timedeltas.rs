@@ -1,16 +1,17 @@
-//! Chooses the unit in which a new job reads the time spans of a Parquet table.
+//! Chooses the unit in which a new job reads the time spans of a Parquet table, and keeps a query from mixing units.
 //!
 //! Files store them in different units, and data frames are read in days. A model can be applied to all of these only if it has
 //! learned in days.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use tributary_data::card_file::find_card;
-use tributary_data::source::{ReadOptions, Timedeltas, table_files, timedelta_columns};
+use tributary_data::source::{ReadOptions, Timedeltas, column_key, table_files, timedelta_columns};
 use tributary_decisions::{Decision, Topic};
 
 use super::TableFormat;
+use crate::error::SimulationError;
 
 impl TableFormat {
     /// Reads the time spans of `tables` in days, unless the settings name a unit, or a card states their values in the stored one.
@@ -22,21 +23,48 @@ impl TableFormat {
         }
         let (mut columns, mut described) = (BTreeSet::new(), None);
         for table in tables {
-            let own = self.find_timedeltas(table);
+            let own = BTreeSet::from_iter(self.find_timedeltas(table).into_keys());
             described = described.or_else(|| find_described(table, &own));
             columns.extend(own);
         }
         let decisions = columns.iter().map(|name| explain_unit(name, described.as_deref()));
-        let suits_days = !columns.is_empty() && described.is_none();
-        (Self { timedeltas: suits_days.then_some(Timedeltas::Days), ..self }, decisions.collect())
+        let unit = if described.is_some() { Timedeltas::Stored } else { Timedeltas::Days };
+        (Self { timedeltas: (!columns.is_empty()).then_some(unit), ..self }, decisions.collect())
+    }
+
+    /// Checks that `tables` store the time spans in each of `columns` in one unit, unless the settings say how to read them.
+    ///
+    /// # Errors
+    /// If the stored numbers of a column cannot be compared.
+    pub(crate) fn check_timedeltas(
+        &self,
+        tables: &[&Path],
+        columns: &[String],
+    ) -> Result<(), SimulationError> {
+        if self.timedeltas.is_some() {
+            return Ok(());
+        }
+        let mut units = BTreeMap::<String, BTreeSet<i64>>::new();
+        for (name, own) in tables.iter().flat_map(|table| self.find_timedeltas(table)) {
+            units.entry(column_key(&name)).or_default().extend(own);
+        }
+        let is_mixed =
+            |name: &&String| units.get(&column_key(name)).is_some_and(|all| all.len() > 1);
+        match columns.iter().find(is_mixed) {
+            None => Ok(()),
+            Some(name) => Err(SimulationError::Data(format!(
+                "the files store the time spans in column {name:?} in different units, such as seconds and nanoseconds: read \
+                 them all in days with --timedeltas days"
+            ))),
+        }
     }
 
     pub(super) fn reads_days(&self) -> bool {
         self.timedeltas == Some(Timedeltas::Days)
     }
 
-    fn find_timedeltas(&self, table: &Path) -> BTreeSet<String> {
-        let Ok(description) = self.describe(table) else { return BTreeSet::new() };
+    fn find_timedeltas(&self, table: &Path) -> BTreeMap<String, BTreeSet<i64>> {
+        let Ok(description) = self.describe(table) else { return BTreeMap::new() };
         let mut options = ReadOptions::from_path(table);
         (options.format, options.part.pattern) = (description.format, description.pattern);
         timedelta_columns(&table_files(table, &options))

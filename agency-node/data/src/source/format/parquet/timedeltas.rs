@@ -1,7 +1,7 @@
 //! Columns of time spans, such as pandas' `timedelta64`. Parquet stores them as whole numbers of seconds, milliseconds,
 //! microseconds or nanoseconds, as the writer chooses, and only the file's Arrow schema says which.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -35,11 +35,15 @@ impl FromStr for Timedeltas {
     }
 }
 
-/// Returns the columns of time spans in the files of a table. A file has none if it is not Parquet or is unreadable, which
-/// the reader of its rows reports.
-pub fn timedelta_columns(files: &[PathBuf]) -> BTreeSet<String> {
-    let tables = files.iter().filter_map(|path| ParquetTable::open_if_parquet(path));
-    let schemas =
-        tables.map(|table| ArrowSchema::from_metadata(table.reader.metadata().file_metadata()));
-    schemas.flat_map(|schema| schema.durations()).map(|(name, _)| name).collect()
+/// Returns the columns of time spans in the files of a table, each with the units in which they are stored, as ticks in a second.
+/// A file has none if it is not Parquet or is unreadable, which the reader of its rows reports.
+pub fn timedelta_columns(files: &[PathBuf]) -> BTreeMap<String, BTreeSet<i64>> {
+    let mut columns = BTreeMap::<String, BTreeSet<i64>>::new();
+    for table in files.iter().filter_map(|path| ParquetTable::open_if_parquet(path)) {
+        let schema = ArrowSchema::from_metadata(table.reader.metadata().file_metadata());
+        for (name, unit) in schema.durations() {
+            columns.entry(name).or_default().insert(unit);
+        }
+    }
+    columns
 }
