@@ -105,6 +105,12 @@ class Timedeltas(unittest.TestCase):
         risks = numpy.asarray(model.predict_proba(self.frame))[:, 1]
         self.assertGreater(risks[self.hours > 160].mean(), risks[self.hours < 140].mean() + 0.3)
 
+    def test_a_mapping_is_refused_for_a_frame_whose_unit_it_does_not_describe(self):
+        model, mapping = self.fit(self.frame, "for-frames"), self.folder / "seconds.toml"
+        mapping.write_text('file.timedeltas = "stored"\ncolumns.stay.expr = "stay / 86400"')
+        with self.assertRaisesRegex(ValueError, "pass that file's path, or omit mapping"):
+            model.predict_proba(self.frame, mapping=mapping)
+
     def test_a_mapping_must_state_the_unit_for_a_model_in_days(self):
         model, mapping = self.fit(self.frame, "for-mappings"), self.folder / "mapping.toml"
         mapping.write_text("")

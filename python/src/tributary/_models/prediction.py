@@ -69,4 +69,6 @@ def run(files: ModelFiles, table: Table, out: Path, options: Mapping[str, Any], 
     """Runs the command, with temporary files beside ``out``."""
     # The result for a table in memory has a row for each of its rows, even for one that looks like a total.
     every_row = {} if isinstance(table, (str, os.PathLike)) else {"skip_rows": "none"}
+    if every_row and options.get("mapping") is not None:
+        raise ValueError("a mapping describes an agency's file, and not a table in memory: pass that file's path, or omit mapping")
     return call("predict", to_file(files, table, out.parent, options), out, {"model": files.file(), **every_row, **options}, shown)
