@@ -1,4 +1,4 @@
-"""Compares the default passes on large tables with the 40 passes of `defaults = 2`, in simulations.
+"""Compares the default passes on large tables with 40 passes, in simulations.
 
     python benchmarks/scale_passes.py target/release
 
@@ -128,13 +128,13 @@ def train(programs: Path, folder: Path, settings: str, seed: int) -> Result:
 
 
 def compare(programs: Path, case: str, records: int = 1_000_000, epsilon: float = 2.0, seed: int = 1) -> tuple[Result, Result]:
-    """Returns the results of one of `CASES` with the default passes, and with those of `defaults = 2`."""
+    """Returns the results of one of `CASES` with the default passes, and with 40."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         job = copy_flights(folder / "data") if case == "flights" else generate(folder / "data", records, case)
         mode = "person" if case == "persons" else "record"
         job = f"privacy = {{ mode = '{mode}', epsilon = {epsilon}, delta = 1e-7 }}\n{job}"
-        return train(programs, folder, f"defaults = 3\n{job}", seed), train(programs, folder, f"defaults = 2\n{job}", seed)
+        return train(programs, folder, job, seed), train(programs, folder, f"passes = 40\n{job}", seed)
 
 
 def points_lost(default: Result, longer: Result) -> float:

@@ -16,7 +16,6 @@ import argparse
 import contextlib
 import copy
 import gzip
-import itertools
 import json
 import math
 import statistics
@@ -172,19 +171,27 @@ def with_trained_head(module: Pretrained, public: Records) -> Pretrained:
 
 
 def fine_tune(pictures: Records, test: Records, seed: int, rounds: int | None) -> Iterator[tuple[str, dict[str, float]]]:
-    """Yields the scores of the ResNet before and after training. Edition 2 of the defaults has one rate for all layers."""
+    """Yields the scores of the ResNet before and after training, with one rate for all layers and with the default rates."""
     torch.manual_seed(seed)
     (x, y), new = pictures, Pretrained().eval()
     private, test = (x[:PRIVATE_PICTURES], y[:PRIVATE_PICTURES]), (test[0][:TEST_PICTURES], test[1][:TEST_PICTURES])
     trained = with_trained_head(new, (x[-PUBLIC_PICTURES:], y[-PUBLIC_PICTURES:]))
     yield "trained head, before", score(trained, test)
-    for (name, module), edition in itertools.product((("trained head", trained), ("new head", new)), (2, 3)):
-        options = {"bounds": {"x": (0, 255)}, "settings": {"defaults": edition}, "rounds": rounds, "seed": seed}
+    # The default rate of a network of this size without pretrained layers.
+    one_rate = {"training.learning_rate": 0.0068}
+    cases = [
+        ("trained head, one rate", trained, one_rate),
+        ("trained head, defaults", trained, {}),
+        ("new head, one rate", new, one_rate | {"training.pretrained_learning_rate": 0.0068}),
+        ("new head, defaults", new, {}),
+    ]
+    for name, module, settings in cases:
+        options = {"bounds": {"x": (0, 255)}, "settings": settings, "rounds": rounds, "seed": seed}
         # The simulation's own scoring is not needed, so it gets few pictures.
         model = fit(module, private, (test[0][:50], test[1][:50]), base=RESNET, origin="public", **options)
         training = tomllib.loads(model.job.read_text(encoding="utf-8"))["training"]
         rates = {"learning rate": training["learning_rate"], "rate of the body": training.get("pretrained_learning_rate", training["learning_rate"])}
-        yield f"{name}, defaults = {edition}", {**score(model.module, test), **rates}
+        yield name, {**score(model.module, test), **rates}
 
 
 def summarise(values: list[float]) -> str:

@@ -171,7 +171,7 @@ def main() -> None:
     parser.add_argument("--base", default="sentence-transformers/all-MiniLM-L6-v2")
     parser.add_argument("--epsilon", type=float, nargs="+", default=[4, 1], help="the plot shows the first")
     parser.add_argument("--seeds", type=int, default=3)
-    parser.add_argument("--settings", type=json.loads, default={}, help='such as {"defaults": 1, "model.embedding_norm": 4}')
+    parser.add_argument("--settings", type=json.loads, default={}, help='such as {"model.embedding_norm": 4}')
     parser.add_argument("--codes", action="store_true", help='replace the labels by "code 0", "code 1" and so on')
     parser.add_argument("--count-gains", action="store_true", help="only count the sites that gain beyond chance, in one run")
     parser.add_argument("--no-baselines", action="store_true")

@@ -25,6 +25,7 @@ mod quantise;
 mod rng;
 mod rotation;
 mod statement;
+mod stored;
 pub mod sum;
 
 pub use accountant::{

@@ -43,10 +43,9 @@ pub fn hello(protocol_version: u32) -> Hello {
     Hello {
         protocol_version,
         software_version: Text::clipped("test"),
-        datasets: vec![Dataset { name, declared_records: 300, card: None, extended_card: None }],
+        datasets: vec![Dataset { name, declared_records: 300, card: None }],
         resume: None,
         manifest_version: 0,
-        min_manifest_version: 0,
         process: None,
         waiting_jobs: Vec::new(),
         training_jobs: 1,

@@ -23,7 +23,7 @@ pub struct Persons {
     /// The offset of each person's records in `rows`, followed by the length of `rows`.
     starts: Vec<u32>,
     /// The number of records that a training round draws from a person who has more, at most `MAX_ROWS`. It is `None`
-    /// before manifest version 14, when a long text contributes its first `MAX_ROWS` windows instead.
+    /// without a row account, when a long text contributes its first `MAX_ROWS` windows instead.
     sample_size: Option<usize>,
     pub(crate) spellings: Spellings,
 }
@@ -123,7 +123,7 @@ impl std::fmt::Debug for Persons {
 /// Incrementally groups rows by person, and applies the job's limit on rows per person.
 pub(crate) struct Grouping {
     limit: u32,
-    /// Whether a person's retained rows are a uniform sample. Before manifest version 14, they are the first ones.
+    /// Whether a person's retained rows are a uniform sample. Without a row account, they are the first ones.
     samples: bool,
     rule: IdentifierRule,
     indices: HashMap<PersonKey, u32>,

@@ -8,7 +8,7 @@ use tributary_drafting::columns::derived::describe_overlap_weight;
 use tributary_job::query::{Column, Filter, MAX_VALUES, Methods, Person, QuerySpec, Selection};
 use tributary_sql::{ParsedQuery, Refusal};
 
-use crate::expression::cards::query_column;
+use crate::expression::cards::{query_column, synthetic_column};
 use crate::expression::derivations::{Derivations, MAX_LISTED_NUMBERS};
 use crate::stored_fit::propensity::Propensity;
 use crate::{ColumnInfo, Options, Request, Schema};
@@ -126,7 +126,7 @@ impl<'a> AnalysisQuery<'a> {
         columns: &Columns,
         agencies: Vec<(String, u64)>,
     ) -> anyhow::Result<(Schema, Vec<String>)> {
-        let columns = &self.with_derived(columns, Methods::Version15)?;
+        let columns = &self.with_derived(columns)?;
         let person = self.options.person.as_deref().or(columns.person());
         let is_person =
             |name: &str| person.is_some_and(|person| person.to_lowercase() == name.to_lowercase());
@@ -157,7 +157,6 @@ impl<'a> AnalysisQuery<'a> {
             is_exact: self.options.epsilon().is_none(),
             is_local: false,
             seed: None,
-            methods: Methods::Version15,
         };
         for name in self.named_columns.iter().flatten() {
             ensure!(
@@ -202,8 +201,7 @@ impl<'a> AnalysisQuery<'a> {
     /// Returns the schema's person column and the limit on a person's rows, or `None` for record-level privacy. Sampling
     /// rows changes the quantity that is estimated, so there is no limit by default wherever that is possible.
     pub fn privacy_unit(&self, schema: &Schema) -> Option<Person> {
-        let needs_limit = self.options.epsilon().is_some()
-            && (self.request.needs_row_limit() || !schema.methods.clips_person_totals());
+        let needs_limit = self.options.epsilon().is_some() && self.request.needs_row_limit();
         let records =
             self.options.records_per_person.unwrap_or(if needs_limit { 1 } else { u32::MAX });
         schema.person_column.clone().map(|column| Person { column, records })
@@ -218,7 +216,7 @@ impl<'a> AnalysisQuery<'a> {
         columns: &Columns,
         schema: &Schema,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        let (stored, columns) = (columns, &self.with_derived(columns, schema.methods)?);
+        let (stored, columns) = (columns, &self.with_derived(columns)?);
         let mut schema = schema.clone();
         if self.weighting.is_some() {
             schema.columns.retain(|column| !column.name.eq_ignore_ascii_case(OVERLAP_WEIGHT));
@@ -255,13 +253,12 @@ impl<'a> AnalysisQuery<'a> {
         for name in self.weighting.iter().flat_map(|weighting| weighting.overlap.columns()) {
             let column =
                 self.derivations.find_input(&name, columns).context("the propensity model")?;
-            used.push((name, query_column(&column, schema.methods)));
+            used.push((name, query_column(&column)));
         }
-        // Synthetic dates have no time of day.
         let is_synthetic = matches!(analysis, Analysis::Marginals(_));
-        let methods = if is_synthetic { Methods::Version14 } else { schema.methods };
+        let list = if is_synthetic { synthetic_column } else { query_column };
         for name in analysis.method().columns() {
-            let column = query_column(schema.column(&name)?, methods);
+            let column = list(schema.column(&name)?);
             used.push((name, column));
         }
         for (name, column) in used {
@@ -280,22 +277,22 @@ impl<'a> AnalysisQuery<'a> {
             person: self.privacy_unit(schema),
             noise_multiplier: if schema.is_exact { 0.0 } else { UNCALIBRATED_NOISE },
             analysis: Some(analysis),
-            methods: schema.methods,
+            methods: Methods::NEWEST,
             complete_lists: Default::default(),
             derived: Default::default(),
         }
         .with_complete_lists(complete_lists);
-        let mut query = self.derivations.attach(query, stored, schema.methods)?;
+        let mut query = self.derivations.attach(query, stored)?;
         query.derived.overlap =
             self.weighting.as_ref().map(|weighting| Box::new(weighting.overlap.clone()));
-        let query = query.with_methods(schema.methods);
+        let query = query.with_current_methods();
         query.validate()?;
         Ok((query, remarks))
     }
 
     /// Returns the stored columns with the derived variables that the analysis uses.
-    fn with_derived(&self, columns: &Columns, methods: Methods) -> anyhow::Result<Columns> {
-        self.derivations.extend(columns, &self.named_columns(), &self.further_columns, methods)
+    fn with_derived(&self, columns: &Columns) -> anyhow::Result<Columns> {
+        self.derivations.extend(columns, &self.named_columns(), &self.further_columns)
     }
 }
 

@@ -10,7 +10,6 @@ use tributary_coordinator::Capacity;
 use tributary_daemon::process::ErrorCode;
 use tributary_dp::Unit;
 use tributary_job::plan::Needs;
-use tributary_job::spec::stage::Stage;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};
@@ -22,9 +21,9 @@ use crate::catalogue::wide_columns;
 use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
-use crate::jobs::{StoredJob, older_software, omitted_settings};
+use crate::jobs::{StoredJob, omitted_settings};
 use crate::models::tensors;
-use crate::models::{base, features, lineage, predecessor, releases};
+use crate::models::{base, features, inheritance, lineage, predecessor, releases};
 use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
@@ -97,7 +96,6 @@ pub(crate) async fn submit_with_tensors(
     if let Some(upload) = uploaded.clone().filter(|_| from_job.is_none()) {
         stage_warning = Box::pin(tensors::list_stages(&view, &mut written, upload)).await?;
     }
-    let own_share = spec.min_weight_share();
     let Preview { spec, plan, default_notes, notes, refusals, refusal_code } =
         Box::pin(preview(store, &written, from_job, submitter)).await?;
     let notes = stage_warning.into_iter().chain(notes).collect();
@@ -113,14 +111,6 @@ pub(crate) async fn submit_with_tensors(
     }
     if let Some(project) = &spec.project {
         store.put_in_project(&id, project).await?;
-    }
-    // With older agencies, the plan that a job completes does not state its share.
-    let inherited_share = match from_job.filter(|_| spec.continuation.is_some()) {
-        Some(interrupted) => store.min_weight_share(interrupted).await?,
-        None => None,
-    };
-    if let Some(share) = own_share.or(inherited_share) {
-        store.put_min_weight_share(&id, share).await?;
     }
     store.submit(&id, &spec.name, &text, submitter, unix_now(), from_job).await?;
     tracing::info!(job = %id, %submitter, "job submitted");
@@ -144,7 +134,6 @@ pub async fn preview(
 ) -> Result<Preview, OperationError> {
     let view = &View::for_submitter(store, submitter);
     let (mut written, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
-    let versions = store.manifest_versions().await?;
     if spec.from_job.is_some() && from_job.is_none() {
         let problem = "from_job: submit a job that builds on a release with `tributary job submit`";
         return Err(OperationError::Invalid(problem.to_owned()));
@@ -174,7 +163,6 @@ pub async fn preview(
         notes.extend(features::keep_earlier(&mut written.data, &parent.spec().data));
     }
     Box::pin(predecessor::pin_compared(view, &mut written)).await?;
-    // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut written).await?;
     releases::check_not_recalled(store, parent.as_ref(), Some(&written.outline())).await?;
     written.from_round = match from_job {
@@ -182,21 +170,9 @@ pub async fn preview(
         None => None,
     };
     if let Some(parent) = parent.as_ref().map(|parent| parent.spec()) {
-        notes.extend(older_software::inherit_pooling(&mut written, parent));
+        notes.extend(inheritance::keep_pooling(&mut written, parent));
         written.inherit_split_from(parent.evaluation.map(|_| &parent.data));
-    }
-    if let Some(parent) = parent.as_ref().filter(|_| spec.has_omissions()) {
-        default_notes.extend(older_software::inherit(&mut written, parent.spec()));
-    }
-    default_notes.extend(older_software::downgrade(&mut written, &versions));
-    // The job could not keep the earlier job's split without settings that the client does not know.
-    let follows_newer_job = parent.as_ref().is_some_and(|parent| {
-        parent.version().allows_changing_tables() && parent.version() > spec.version_limit()
-    });
-    if (written.data.secret_split && !spec.allows_version_15()) || follows_newer_job {
-        let problem =
-            "this client could not read the job's model: upgrade it to the aggregator's release";
-        return Err(OperationError::Refused(problem.to_owned()));
+        default_notes.extend(inheritance::keep_model_shape(&mut written, parent));
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     notes.extend(catalogue::periods::apply_default(&mut written, &entries));
@@ -209,9 +185,6 @@ pub async fn preview(
     default_notes.extend(key_note);
     if let Some(parent) = &parent {
         resolved_spec.make_room_for_trees_of(parent.spec());
-    }
-    if tributary_job::Version::minimum_for(&resolved_spec).predates_release_0_7() {
-        resolved_spec.base_stages.iter_mut().for_each(Stage::omit_version_16);
     }
     let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;
@@ -240,9 +213,6 @@ pub async fn preview(
     notes.extend(predecessor::warnings(store, from_job, base_job, spec).await?);
     let revoked = store.agencies().await?.into_iter().filter(|agency| agency.revoked_at.is_some());
     let mut refusals = Vec::from_iter(refuse_revoked(spec, revoked.map(|agency| agency.name)));
-    if let Some((id, version)) = from_job.zip(parent.map(|parent| parent.version())) {
-        refusals.extend(older_software::refuse_unreadable_parent(spec, id, version, &versions));
-    }
     let project_check = projects::check_job(view, spec).await;
     for check_result in
         [project_check, studies::check_job(store, spec, &plan.kinds_to_permit(), submitter).await]
@@ -296,6 +266,7 @@ pub async fn preview(
         notes.extend(total.ok().flatten());
     }
     notes.extend(withdrawal_warning(view, spec).await?);
+    notes.extend(outdated_warning(spec, &entries));
     if let Some(warning) = spec.data.bounds_from.warning() {
         // Use two notes, because the protocol limits the length of each.
         notes.extend([
@@ -504,6 +475,21 @@ pub async fn request_study(
     let mut submitted_study = studies::store_study(view, study, submitter, now, actor).await?;
     submitted_study.submission_notes.extend(end_date_note);
     Ok(submitted_study)
+}
+
+/// Returns a warning if the job will wait because agencies have not upgraded their nodes.
+fn outdated_warning(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Diagnostic> {
+    let outdated = entries.iter().filter(|entry| entry.is_outdated()).map(catalogue::Entry::agency);
+    let outdated: Vec<_> =
+        outdated.filter(|name| spec.agencies.iter().any(|own| own == name)).collect();
+    (!outdated.is_empty()).then(|| {
+        warning!(
+            "agency_outdated",
+            "the job waits until the node of {} is upgraded to release {}; to go on without it, leave it out of the job",
+            omitted_settings::short_list(&outdated),
+            env!("CARGO_PKG_VERSION")
+        )
+    })
 }
 
 /// Checks that a user may queue another job. The limit stops one user from filling the shared queue.

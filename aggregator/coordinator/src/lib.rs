@@ -25,5 +25,5 @@ pub use event::{Capacity, DurableUpdate, Effect, Event, Now, Refusal, Resume, Se
 pub use gathering::Gathering;
 pub use pace::Pace;
 pub use progress::{JobPhase, MissingWeight, Progress};
-pub use record::RoundEntry;
+pub use record::{ALL_CERTIFIED, RoundEntry};
 pub use snapshot::Snapshot;

@@ -148,3 +148,16 @@ pub struct AgencyEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<String>,
 }
+
+/// The reason with which a job ends after all its planned rounds.
+pub const ALL_CERTIFIED: &str = "all rounds are certified";
+
+/// Returns the body of a job's last entry, given its certified rounds and its attempts.
+pub(crate) fn end_body(
+    complete: bool,
+    reason: &str,
+    rounds: u32,
+    attempts: u32,
+) -> serde_json::Value {
+    serde_json::json!({"complete": complete, "reason": reason, "rounds": rounds, "attempts": attempts})
+}

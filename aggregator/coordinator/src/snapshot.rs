@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tributary_job::model::recounts::AcceptedCount;
-use tributary_ledger::Head;
-use tributary_wire::reasons::HoldCause;
+use tributary_ledger::{Chain, Head};
+use tributary_secagg::Identity;
+use tributary_value::calendar::format_utc;
+use tributary_wire::reasons::{EndReason, HoldCause};
 
 use crate::attempts::AttemptPolicy;
-use crate::record::AbortEntry;
+use crate::event::DurableUpdate;
+use crate::progress::{JobPhase, Progress};
+use crate::record::{AbortEntry, KIND_ABORT, KIND_END, end_body};
 
 /// Durable part of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +71,48 @@ pub struct Snapshot {
     /// Whether a restore has lost rounds of the job log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_rounds: bool,
+}
+
+impl Snapshot {
+    /// Ends the job's log without a coordinator, because this release cannot run the job. `rounds` is the number of planned
+    /// rounds, and `unix` the time.
+    ///
+    /// # Errors
+    /// If an entry or the snapshot cannot be serialised.
+    pub fn end(
+        mut self,
+        (end, reason): (EndReason, String),
+        rounds: u32,
+        identity: &Identity,
+        unix: i64,
+    ) -> Result<DurableUpdate, serde_json::Error> {
+        let complete = end == EndReason::Completed;
+        let interrupted = self.unpaid_attempt.take().map(serde_json::to_value).transpose()?;
+        let bodies = interrupted.map(|body| (KIND_ABORT, body)).into_iter();
+        let last = (KIND_END, end_body(complete, &reason, self.completed, self.spent));
+        let (mut chain, mut entries) = (Chain::resume(self.head.clone()), Vec::new());
+        for (kind, body) in bodies.chain([last]) {
+            entries
+                .push(chain.append(&format_utc(unix), kind, body, |bytes| identity.sign(bytes))?);
+        }
+        self.head = chain.head().clone();
+        self.checkpoint = Some(self.head.clone());
+        (self.held_since, self.own_hold) = (None, None);
+        let progress = Progress {
+            phase: JobPhase::Ended,
+            round: self.completed,
+            rounds,
+            ..Progress::default()
+        };
+        Ok(DurableUpdate {
+            entries,
+            snapshot: Some(serde_json::to_vec(&self)?),
+            progress: Some(progress),
+            finished: Some((complete, reason)),
+            end_reason: Some(end),
+            ..DurableUpdate::default()
+        })
+    }
 }
 
 fn is_zero(count: &u16) -> bool {

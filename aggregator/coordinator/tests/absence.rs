@@ -3,7 +3,7 @@
 use tributary_coordinator::record::{KIND_END, KIND_ROUND};
 use tributary_coordinator::{Event, Refusal};
 use tributary_secagg::{NodeIndex, NodeMessage};
-use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::reasons::stored::parse_refusal;
 
 use crate::common::{Federation, TIMEOUTS};
 
@@ -54,7 +54,7 @@ fn another_agencys_steward_does_not_make_a_job_wait_for_a_dead_node() {
     f.advance_clock(TIMEOUTS.step / 10);
     assert!(f.finished.as_ref().is_some_and(|(complete, _)| *complete), "{:?}", f.finished);
     // An analysis needs the node, and its approval would be lost, so it allows time for a restart.
-    let mut f = after_review(Federation::for_analysis(14));
+    let mut f = after_review(Federation::for_analysis());
     f.advance_clock(TIMEOUTS.step);
     assert_eq!(f.finished, None);
     f.advance_clock(TIMEOUTS.step);
@@ -72,17 +72,17 @@ fn training_allows_time_for_a_restart_before_it_begins_without_a_node() {
 
 #[test]
 fn analysis_that_needs_the_node_ends_soon_unless_its_steward_is_deciding() {
-    let mut f = lose_a_node(Federation::for_analysis(14), false);
+    let mut f = lose_a_node(Federation::for_analysis(), false);
     f.advance_clock(TIMEOUTS.step / 10);
     assert_eq!(f.finished, Some((false, "not every agency accepted in time; missing: e".into())));
-    let mut f = lose_a_node(Federation::for_analysis(14), true);
+    let mut f = lose_a_node(Federation::for_analysis(), true);
     f.advance_clock(TIMEOUTS.gather / 2);
     assert_eq!(f.finished, None);
 }
 
 /// Runs an analysis in which a node, and then the aggregator, restarts after the others have uploaded.
-fn interrupt_analysis(version: u32) -> Federation {
-    let mut f = Federation::for_analysis(version);
+fn interrupt_analysis() -> Federation {
+    let mut f = Federation::for_analysis();
     f.nodes[0].hold = Some(|message| matches!(message, NodeMessage::SurvivorAck(_)));
     f.connect_all();
     f.advance_clock(1);
@@ -99,16 +99,8 @@ fn interrupt_analysis(version: u32) -> Federation {
 
 #[test]
 fn interrupted_analysis_completes_with_one_charged_attempt_per_round() {
-    let f = interrupt_analysis(14);
+    let f = interrupt_analysis();
     assert!(f.finished.as_ref().is_some_and(|(complete, _)| *complete), "{:?}", f.finished);
     assert!(f.entries(KIND_ROUND)[0]["attempt"].as_u64().unwrap() > 0);
     assert_eq!(f.entries(KIND_END)[0]["attempts"], f.job.plan().rounds);
-}
-
-#[test]
-fn interrupted_analysis_of_older_software_ends_before_it_pays_for_more_rounds() {
-    let f = interrupt_analysis(13);
-    let (complete, reason) = f.finished.clone().unwrap();
-    assert!(!complete && reason.contains("needs release 0.5.0"), "{reason}");
-    assert_eq!(f.entries(KIND_END)[0]["attempts"], 1);
 }

@@ -6,7 +6,7 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::record::{KIND_AGENCY, KIND_ROUND};
 use tributary_coordinator::{Event, Refusal};
 use tributary_secagg::NodeIndex;
-use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::reasons::stored::parse_refusal;
 
 /// An event limit that is high enough to process all queued events.
 const ALL_EVENTS: usize = 100_000;

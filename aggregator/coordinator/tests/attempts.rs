@@ -151,16 +151,6 @@ fn too_many_empty_rounds_hold_the_job_and_each_resumption_allows_as_many_again()
 }
 
 #[test]
-fn too_many_empty_rounds_end_a_job_whose_released_manifest_forbids_more() {
-    let mut f = Federation::with_noise_at(15, 8, "");
-    f.connect_all();
-    restart_during_uploads(&mut f, &[1, 3, 5, 7]);
-    assert_eq!(attempt_kinds(&mut f), "WEWETET");
-    let (complete, reason) = f.finished.unwrap();
-    assert!(!complete && reason.contains("all 3 spare attempts"), "{reason}");
-}
-
-#[test]
 fn restarts_in_consecutive_rounds_do_not_end_the_job() {
     let mut f = connected_federation(8, "");
     for round in 1..=3 {

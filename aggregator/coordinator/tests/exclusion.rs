@@ -7,7 +7,7 @@ use tributary_coordinator::record::{KIND_AGENCY, KIND_ROUND};
 use tributary_coordinator::{Event, Refusal};
 use tributary_secagg::messages::SignedMessage;
 use tributary_secagg::{Digest, NodeIndex, NodeMessage};
-use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::reasons::stored::parse_refusal;
 use tributary_wire::session::ReportCode;
 
 /// An event limit that is high enough to drain the queue.
@@ -86,10 +86,9 @@ fn job_fails_if_too_many_agencies_cannot_read_their_data() {
 /// Without noise, every agency refuses a cohort that is smaller than the roster.
 #[test]
 fn noiseless_job_requires_the_whole_roster() {
-    for f in [Federation::new(), Federation::with_newest_version()] {
-        let (complete, reason) = with_unreadable_data_at(f, &[2]).finished.unwrap();
-        assert!(!complete && reason.starts_with("c refuses the job: schema-mismatch"), "{reason}");
-    }
+    let f = with_unreadable_data_at(Federation::without_noise(), &[2]);
+    let (complete, reason) = f.finished.unwrap();
+    assert!(!complete && reason.starts_with("c refuses the job: schema-mismatch"), "{reason}");
 }
 
 /// A node that reports that it lacks the model state receives that state before the next attempt, even if the report

@@ -6,7 +6,7 @@ use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
 use tributary_coordinator::{Event, Refusal, TurnReadiness};
 use tributary_secagg::{NodeIndex, NodeMessage};
 use tributary_wire::reasons::PauseReason;
-use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::reasons::stored::parse_refusal;
 use tributary_wire::session::ReportCode;
 
 use crate::common::{Federation, TIMEOUTS};
@@ -211,22 +211,4 @@ fn a_job_on_hold_lists_only_the_deferrals_that_would_still_stop_it() {
     begun.request_hold(true);
     begun.run(ALL_EVENTS);
     assert_eq!(deferring_on_hold(begun), [""; 0]);
-}
-
-#[test]
-fn extra_attempts_wait_for_the_upgrade_of_the_agencies_that_they_need() {
-    let mut f = running();
-    (0..2).for_each(|node| f.coordinator.set_can_recover(NodeIndex(node), false));
-    stall_two_nodes(&mut f);
-    (0..3).for_each(|_| give_up_attempt(&mut f, ReportCode::DiskError));
-    (0..5).for_each(|_| f.advance_clock(TIMEOUTS.step));
-    let progress = f.coordinator.progress();
-    assert!(progress.is_held() && progress.step.contains("release 0.6.0 at a, b"), "{progress:?}");
-    assert!(!f.coordinator.in_attempt() && f.entries(KIND_ABORT).len() == 3);
-    for node in 0..2 {
-        f.coordinator.set_can_recover(NodeIndex(node), true);
-    }
-    f.connect(0);
-    f.connect(1);
-    assert_completes(&mut f);
 }

@@ -114,12 +114,11 @@ fn up_to_c_agencies_ahead_are_excluded_and_more_halt_the_job() {
     let without_a = |r: &serde_json::Value| !names(&r["survivors"]).contains(&"a");
     assert!(f.entries(KIND_ROUND)[1..].iter().all(without_a));
 
-    let mut f = Federation::new();
+    // The rounds of an analysis cannot be recovered from its agencies.
+    let mut f = Federation::for_analysis();
     f.connect_all();
     f.run_to_round(1);
     f.restart();
-    // Nodes of an older release cannot send their state.
-    (0..2).for_each(|i| f.coordinator.set_can_recover(tributary_secagg::NodeIndex(i), false));
     f.connect_ahead(0, 1);
     f.connect_ahead(1, 4);
     f.run(ALL_EVENTS);
@@ -190,7 +189,7 @@ fn rejoin_wait_is_shortened_once_enough_agencies_are_back() {
 
 #[test]
 fn noiseless_job_waits_for_all_agencies_without_exhausting_its_attempts() {
-    let mut f = Federation::with_newest_version();
+    let mut f = Federation::without_noise();
     f.connect_all();
     f.run_to_round(1);
     // Five failures would exceed a round's attempt limit in a job that charges privacy budget.

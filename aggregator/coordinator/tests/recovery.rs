@@ -1,11 +1,12 @@
-//! Tests of jobs that continue after the aggregator or a node was restored from an older backup.
+//! Tests of jobs that continue after the aggregator or a node was restored from an older backup, and of jobs that
+//! end without a coordinator.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use tributary_coordinator::record::{KIND_EPOCH, KIND_RECOVERY, KIND_ROUND};
-use tributary_coordinator::{Event, Refusal, Resume};
+use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_EPOCH, KIND_RECOVERY, KIND_ROUND};
+use tributary_coordinator::{Event, Refusal, Resume, Snapshot};
 use tributary_secagg::{NodeIndex, NodeMessage};
-use tributary_wire::reasons::RefusalReason;
+use tributary_wire::reasons::{EndReason, RefusalReason};
 use tributary_wire::session::{RefusalDetail, UsedNumbers};
 
 use crate::common::{Federation, TIMEOUTS};
@@ -145,4 +146,36 @@ fn node_and_aggregator_are_restored_together() {
     finish(&mut f);
     assert_eq!(numbers(&f, KIND_EPOCH, "epoch"), [1, 2]);
     assert_eq!(numbers(&f, KIND_ROUND, "round"), [0, 1, 5, 6, 7, 8]);
+}
+
+#[test]
+fn a_snapshot_ends_its_job_log_with_signed_entries() {
+    let mut f = running_at(2);
+    // An attempt that waits this long for a node is stored as unpaid.
+    f.nodes[0].hold = Some(|message| matches!(message, NodeMessage::Ready(_)));
+    f.run(ALL_EVENTS);
+    f.advance_clock(TIMEOUTS.step / 2);
+    let snapshot = f.durable_updates.iter().rev().find_map(|update| update.snapshot.as_ref());
+    let snapshot: Snapshot = serde_json::from_slice(snapshot.unwrap()).unwrap();
+    let interrupted = serde_json::to_value(snapshot.unpaid_attempt.as_ref().unwrap()).unwrap();
+    assert!(interrupted["round"] == 2 && interrupted["unpaid"] == true, "{interrupted}");
+
+    let (end, rounds) = ((EndReason::Other, "upgraded".to_owned()), f.job.plan().rounds);
+    let update = snapshot.end(end, rounds, &f.identity, f.now.unix).unwrap();
+    let kinds: Vec<_> = update.entries.iter().map(|entry| entry.kind.as_str()).collect();
+    assert_eq!(kinds, [KIND_ABORT, KIND_END]);
+    assert_eq!(update.entries[0].body, interrupted);
+    let last =
+        serde_json::json!({"complete": false, "reason": "upgraded", "rounds": 2, "attempts": 2});
+    assert_eq!(update.entries[1].body, last);
+    assert_eq!(update.finished, Some((false, "upgraded".to_owned())));
+    let ended: Snapshot = serde_json::from_slice(update.snapshot.as_ref().unwrap()).unwrap();
+
+    f.durable_updates.push(update);
+    let entries = f.durable_updates.iter().flat_map(|update| &update.entries);
+    let log: String = entries.map(|entry| entry.to_line().unwrap() + "\n").collect();
+    let key = f.identity.verifying_key().0;
+    let head = tributary_ledger::verify_lines(log.as_bytes(), &key, |_| {}).unwrap();
+    assert_eq!((&ended.head, ended.checkpoint.as_ref()), (&head, Some(&head)));
+    assert_eq!(ended.unpaid_attempt, None);
 }

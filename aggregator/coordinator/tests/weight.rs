@@ -6,7 +6,7 @@ use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
 use tributary_coordinator::{Event, Refusal, TurnReadiness};
 use tributary_secagg::{NodeIndex, NodeMessage};
 use tributary_wire::reasons::HoldCause;
-use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::reasons::stored::parse_refusal;
 use tributary_wire::session::{RefusalDetail, ReportCode};
 
 use crate::common::{Federation, TIMEOUTS};
@@ -251,8 +251,8 @@ fn a_small_agency_that_refreshes_its_records_is_awaited_for_the_training_timeout
 }
 
 /// Returns a job with several targets that has lost an agency in its second round.
-fn without_labels_of(agency: usize, version: u32) -> Federation {
-    let mut f = Federation::with_targets(version);
+fn without_labels_of(agency: usize) -> Federation {
+    let mut f = Federation::with_targets();
     require_two_thirds(&mut f, &[]);
     f.connect_all();
     f.run_to_round(1);
@@ -262,7 +262,7 @@ fn without_labels_of(agency: usize, version: u32) -> Federation {
 
 #[test]
 fn a_job_waits_for_the_only_agency_that_offers_a_target() {
-    let mut f = without_labels_of(0, 18);
+    let mut f = without_labels_of(0);
     assert_waits_for_a(&mut f, 1);
     let missing = f.coordinator.missing_weight().unwrap();
     assert_eq!(missing.to_string(), "without a, no agency offers labels for part");
@@ -270,10 +270,8 @@ fn a_job_waits_for_the_only_agency_that_offers_a_target() {
 }
 
 #[test]
-fn a_job_goes_on_if_others_offer_every_target_or_its_version_is_older() {
-    for (agency, version) in [(1, 18), (0, 17)] {
-        let mut f = without_labels_of(agency, version);
-        wait(&mut f);
-        assert!(matches!(f.finished, Some((true, _))), "{:?}", f.coordinator.progress());
-    }
+fn a_job_goes_on_if_others_offer_every_target() {
+    let mut f = without_labels_of(1);
+    wait(&mut f);
+    assert!(matches!(f.finished, Some((true, _))), "{:?}", f.coordinator.progress());
 }

@@ -22,7 +22,6 @@ use tributary_transport::{ServerOptions, routes, with_control};
 
 use crate::cluster::Member;
 use crate::hub::{Hub, Limits};
-use crate::log_targets::MOVED_MODULES;
 use crate::membership::MembershipService;
 use crate::metrics::Metrics;
 use crate::service::FederationService;
@@ -38,7 +37,7 @@ const HUB_QUEUE: usize = 256;
 pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_transport::install_provider();
     let config = dir.config()?;
-    logs::init_with_moved_modules(config.log_json, MOVED_MODULES);
+    logs::init(config.log_json);
     tributary_daemon::fips::check_requirement(config.require_fips)?;
     let identity = Arc::new(dir.identity()?);
     let store = dir.store().await?;

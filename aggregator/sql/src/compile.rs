@@ -35,20 +35,12 @@ pub struct Options {
     /// Whether a constant that no row can match gives a remark instead of an error. Callers set it for queries that
     /// cost no privacy budget.
     pub allows_unknown_values: bool,
-    /// The newest computations that all agencies support.
-    pub methods: Methods,
 }
 
 impl Default for Options {
     fn default() -> Self {
         let max_values = MAX_VALUES;
-        Self {
-            noise_multiplier: 20.0,
-            person: None,
-            max_values,
-            allows_unknown_values: false,
-            methods: Methods::Version15,
-        }
+        Self { noise_multiplier: 20.0, person: None, max_values, allows_unknown_values: false }
     }
 }
 
@@ -154,10 +146,11 @@ impl<'a> Builder<'a> {
             person: self.options.person.clone(),
             noise_multiplier: self.options.noise_multiplier,
             analysis: None,
-            methods: self.options.methods.min(Methods::Version14),
+            methods: Methods::default(),
             complete_lists: Default::default(),
             derived: Default::default(),
         }
+        .with_current_methods()
         .with_complete_lists(self.columns.complete_lists)
     }
 

@@ -26,8 +26,6 @@ pub struct SignedCard {
     pub text: String,
     /// The signature.
     pub signature: [u8; 64],
-    /// The signature of the card without its extensions, if it has such a form.
-    pub plain_signature: Option<[u8; 64]>,
 }
 
 /// A dataset in the catalogue.
@@ -133,7 +131,7 @@ impl Store {
         hash: &[u8; 32],
         card: &SignedCard,
     ) -> Result<bool, StoreError> {
-        let update = "UPDATE offer SET card = $1, signature = $2, plain_signature = $6 \
+        let update = "UPDATE offer SET card = $1, signature = $2, plain_signature = NULL \
                       WHERE agency = $3 AND dataset = $4 AND hash = $5 AND card IS NULL";
         let result = query(update)
             .bind(&card.text)
@@ -141,7 +139,6 @@ impl Store {
             .bind(agency)
             .bind(dataset)
             .bind(hash)
-            .bind(card.plain_signature)
             .execute(&self.pool)
             .await?;
         Ok(result.rows_affected() > 0)
@@ -153,25 +150,24 @@ impl Store {
         agency: &str,
         dataset: &str,
     ) -> Result<Option<SignedCard>, StoreError> {
-        let select =
-            "SELECT card, signature, plain_signature FROM offer WHERE agency = $1 AND dataset = $2";
+        let select = "SELECT card, signature FROM offer WHERE agency = $1 AND dataset = $2";
         let row = query(select).bind(agency).bind(dataset).fetch_optional(&self.pool).await?;
-        row.map_or(Ok(None), |row| signed_card(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))
+        row.map_or(Ok(None), |row| signed_card(row.try_get(0)?, row.try_get(1)?))
     }
 
     /// Returns the datasets of all unrevoked agencies, ordered by dataset and agency.
     pub async fn offered_datasets(&self) -> Result<Vec<OfferedDataset>, StoreError> {
         let rows = query(
             "SELECT agency.name, agency.signing_key, offer.dataset, offer.records, offer.card,
-                 offer.signature, offer.plain_signature
+                 offer.signature
              FROM offer JOIN agency ON agency.name = offer.agency AND agency.revoked_at IS NULL
              ORDER BY offer.dataset, agency.name",
         )
         .fetch_all(&self.pool)
         .await?;
-        map_rows(&rows, |(agency, key, dataset, records, card, signature, plain_signature)| {
+        map_rows(&rows, |(agency, key, dataset, records, card, signature)| {
             let (signing_key, card) =
-                (array(key, "agency.signing_key")?, signed_card(card, signature, plain_signature)?);
+                (array(key, "agency.signing_key")?, signed_card(card, signature)?);
             Ok(OfferedDataset { agency, signing_key, dataset, records, card })
         })
     }
@@ -180,10 +176,7 @@ impl Store {
 fn signed_card(
     card: Option<String>,
     signature: Option<Vec<u8>>,
-    plain_signature: Option<Vec<u8>>,
 ) -> Result<Option<SignedCard>, StoreError> {
     let Some((text, signature)) = card.zip(signature) else { return Ok(None) };
-    let plain_signature =
-        plain_signature.map(|bytes| array(bytes, "offer.plain_signature")).transpose()?;
-    Ok(Some(SignedCard { text, signature: array(signature, "offer.signature")?, plain_signature }))
+    Ok(Some(SignedCard { text, signature: array(signature, "offer.signature")? }))
 }

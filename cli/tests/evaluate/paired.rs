@@ -38,7 +38,7 @@ fn stays(count: u32, seed: u64) -> Vec<String> {
 /// Returns what the run prints.
 fn train(folder: &Path, name: &str, label: &str, settings: &str) -> String {
     let job = format!(
-        "defaults = 3\nname = 't'\ndescription = 'A test.'\nagencies = ['a', 'b', 'c']\ndataset = 't'\n\
+        "name = 't'\ndescription = 'A test.'\nagencies = ['a', 'b', 'c']\ndataset = 't'\n\
          privacy = {{ mode = 'person', epsilon = 2.0, delta = 1e-6 }}\nevaluation.holdout = 0.2\n\
          secure_aggregation.min_survivors = 3\ndata.person_column = 'patient'\ndata.label = {label}\n\
          data.features = [{{ kind = 'numeric', column = 'age', min = 0, max = 110 }}, \

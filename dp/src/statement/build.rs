@@ -1,14 +1,15 @@
 //! Builds a privacy statement from the job's public parameters.
 
+use super::promises;
 use super::{
     AdversaryClaim, Claims, Identification, Mode, PrivacyStatement, ReleaseClaim, STATEMENT_FORMAT,
     SamplerClaim, Unit, Wording,
 };
-use super::{legacy, promises};
 use crate::accountant::orders;
 use crate::budget::{Accountant, Adversary, JobPrivacy, ReleaseSeries};
 use crate::error::DpError;
 use crate::mechanism::NoiseScope;
+use crate::stored;
 
 impl PrivacyStatement {
     /// Builds the statement of a private job in the standard wording.
@@ -33,7 +34,7 @@ impl PrivacyStatement {
 
     /// Returns which wording, standard or legacy, the statement's text uses.
     pub fn wording(&self) -> Wording {
-        legacy::wording_for_format(self.format)
+        stored::wording_for_format(self.format)
     }
 
     /// Builds the statement of a private job in the given format version.
@@ -60,17 +61,17 @@ impl PrivacyStatement {
 
     /// Builds the statement of a job in mode `none` in the given wording.
     pub fn for_plain_job_in(wording: Wording, about: Identification) -> Self {
-        Self::for_plain_job_in_format(wording.pick(STATEMENT_FORMAT, legacy::LAST_FORMAT), about)
+        Self::for_plain_job_in_format(wording.pick(STATEMENT_FORMAT, stored::LAST_FORMAT), about)
     }
 
     /// Builds the statement of a job in mode `none` in the given format version.
     pub(super) fn for_plain_job_in_format(format: u32, about: Identification) -> Self {
-        let wording = legacy::wording_for_format(format);
+        let wording = stored::wording_for_format(format);
         // Formats before 3 list the trust assumptions of distributed noise even for a job without noise.
         let trust = if format < 3 {
             promises::trust(NoiseScope::Distributed, wording)
         } else {
-            wording.pick(promises::PLAIN_TRUST, legacy::PLAIN_TRUST).to_vec()
+            wording.pick(promises::PLAIN_TRUST, stored::PLAIN_TRUST).to_vec()
         };
         Self {
             format,
@@ -83,7 +84,7 @@ impl PrivacyStatement {
             adjacency: promises::adjacency(Unit::Record, wording).to_owned(),
             claims: None,
             not_covered: to_strings(
-                &wording.pick(promises::NONE_NOT_COVERED, legacy::NONE_NOT_COVERED),
+                &wording.pick(promises::NONE_NOT_COVERED, stored::NONE_NOT_COVERED),
             ),
             trust: to_strings(&trust),
             cryptography: to_strings(&promises::CRYPTOGRAPHY),
@@ -93,7 +94,7 @@ impl PrivacyStatement {
 
 impl Claims {
     fn from_job(format: u32, job: &JobPrivacy, unit: Unit) -> Result<Self, DpError> {
-        let wording = legacy::wording_for_format(format);
+        let wording = stored::wording_for_format(format);
         let charged = job.epsilon()?;
         // If `room` is set, the fixed-point scale is coarsened as needed so that values of that magnitude are not
         // clamped.
@@ -145,8 +146,7 @@ impl ReleaseClaim {
     }
 }
 
-/// Returns the oldest format that can express the statement, so that older software can still read the statements of
-/// older jobs.
+/// Returns the statement's format. A stored job's statement is recomputed in the format that it was written in.
 pub(super) fn format_for(accountant: Accountant, wording: Wording) -> u32 {
     match (wording, accountant) {
         (Wording::Legacy, Accountant::Renyi) => 2,

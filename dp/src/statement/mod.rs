@@ -6,7 +6,6 @@
 mod build;
 mod estimate;
 mod keyed_split;
-mod legacy;
 mod model;
 mod promises;
 mod simulation;

@@ -2,9 +2,10 @@
 //! statement's texts with them word for word. Only the results of [`part`] and [`warning`] are displayed without being
 //! stored in the statement. [`Wording`] selects between a text of this module and its counterpart in `legacy`.
 
-use super::{Mode, Unit, Wording, legacy};
+use super::{Mode, Unit, Wording};
 use crate::budget::Part;
 use crate::mechanism::{Compact, NoiseScope, ReleaseParameters};
+use crate::stored;
 
 /// Returns the definition of neighbouring datasets.
 pub(super) fn adjacency(unit: Unit, wording: Wording) -> &'static str {
@@ -12,7 +13,7 @@ pub(super) fn adjacency(unit: Unit, wording: Wording) -> &'static str {
         Unit::Record | Unit::Person => "add or remove one unit",
         Unit::Silo => wording.pick(
             "replace one agency's contribution with zeros, while keeping its noise share",
-            legacy::AGENCY_ADJACENCY,
+            stored::AGENCY_ADJACENCY,
         ),
     }
 }
@@ -22,10 +23,10 @@ pub(super) const BOUND: &str = "bound";
 
 /// Describes how units are sampled. `is_partitioned` indicates that some releases use only held-out units.
 pub(super) fn sampling(unit: Unit, is_partitioned: bool, wording: Wording) -> String {
-    let poisson = wording.pick(POISSON, legacy::POISSON);
+    let poisson = wording.pick(POISSON, stored::POISSON);
     match unit {
         Unit::Record | Unit::Person if is_partitioned => {
-            format!("{poisson}; {}", wording.pick(PARTITIONED, legacy::PARTITIONED))
+            format!("{poisson}; {}", wording.pick(PARTITIONED, stored::PARTITIONED))
         }
         Unit::Record | Unit::Person => poisson.to_owned(),
         Unit::Silo => EVERY_SILO.to_owned(),
@@ -77,8 +78,8 @@ pub(super) fn mechanism(
     wording: Wording,
 ) -> String {
     let noise = match parameters.noise {
-        NoiseScope::Distributed => wording.pick(DISTRIBUTED, legacy::DISTRIBUTED),
-        NoiseScope::Local => wording.pick(LOCAL, legacy::LOCAL),
+        NoiseScope::Distributed => wording.pick(DISTRIBUTED, stored::DISTRIBUTED),
+        NoiseScope::Local => wording.pick(LOCAL, stored::LOCAL),
         NoiseScope::Central => CENTRAL,
     };
     let mut text = noise.to_owned();
@@ -87,17 +88,17 @@ pub(super) fn mechanism(
         text = format!(
             "{}; {}",
             text.replace(WIDE_SCALE, &scale),
-            wording.pick(COMPACT, legacy::COMPACT)
+            wording.pick(COMPACT, stored::COMPACT)
         );
     }
     if parameters.count_noise.is_some() {
-        text = format!("{text}; {}", wording.pick(ADAPTIVE, legacy::ADAPTIVE));
+        text = format!("{text}; {}", wording.pick(ADAPTIVE, stored::ADAPTIVE));
     }
     if parameters.exact {
-        text = text.replace(ROUNDED_SUMS, wording.pick(WHOLE_NUMBERS, legacy::WHOLE_NUMBERS));
+        text = text.replace(ROUNDED_SUMS, wording.pick(WHOLE_NUMBERS, stored::WHOLE_NUMBERS));
     }
     if has_room {
-        text = format!("{text}; {}", wording.pick(ROOM, legacy::ROOM));
+        text = format!("{text}; {}", wording.pick(ROOM, stored::ROOM));
     }
     if parameters.fallback_survivors.is_some() {
         text = format!("{text}; {FALLBACK}");
@@ -162,9 +163,9 @@ x1 + k x2 of two draws with 1 + k^2 <= sigma / 2.13";
 /// Describes how floating-point error is accounted for.
 pub(super) fn floating_point(parameters: &ReleaseParameters, wording: Wording) -> &'static str {
     if parameters.exact {
-        wording.pick(NO_FLOATING_POINT, legacy::NO_FLOATING_POINT)
+        wording.pick(NO_FLOATING_POINT, stored::NO_FLOATING_POINT)
     } else {
-        wording.pick(FLOATING_POINT, legacy::FLOATING_POINT)
+        wording.pick(FLOATING_POINT, stored::FLOATING_POINT)
     }
 }
 
@@ -180,15 +181,15 @@ const FLOATING_POINT: &str = "norms are bounded from above and clipping factors 
 
 /// Returns the limitations listed in a statement whose format version is `format`.
 pub(super) fn not_covered(format: u32) -> Vec<String> {
-    let wording = legacy::wording_for_format(format);
+    let wording = stored::wording_for_format(format);
     let format_specific = if format == 1 {
-        [legacy::TIME_IN_FORMAT_1, legacy::RECORD_LIMIT_IN_FORMAT_1]
+        [stored::TIME_IN_FORMAT_1, stored::RECORD_LIMIT_IN_FORMAT_1]
     } else {
-        [wording.pick(TIME, legacy::TIME), wording.pick(RECORD_LIMIT, legacy::RECORD_LIMIT)]
+        [wording.pick(TIME, stored::TIME), wording.pick(RECORD_LIMIT, stored::RECORD_LIMIT)]
     };
     format_specific
         .into_iter()
-        .chain(wording.pick(NOT_COVERED, legacy::NOT_COVERED))
+        .chain(wording.pick(NOT_COVERED, stored::NOT_COVERED))
         .map(str::to_owned)
         .collect()
 }
@@ -213,8 +214,8 @@ const NOT_COVERED: [&str; 6] = [
 /// Returns the trust assumptions.
 pub(super) fn trust(noise: NoiseScope, wording: Wording) -> Vec<&'static str> {
     match noise {
-        NoiseScope::Distributed => wording.pick(TRUST, legacy::TRUST).to_vec(),
-        NoiseScope::Local => wording.pick(LOCAL_TRUST, legacy::LOCAL_TRUST).to_vec(),
+        NoiseScope::Distributed => wording.pick(TRUST, stored::TRUST).to_vec(),
+        NoiseScope::Local => wording.pick(LOCAL_TRUST, stored::LOCAL_TRUST).to_vec(),
         NoiseScope::Central => CENTRAL_TRUST.to_vec(),
     }
 }

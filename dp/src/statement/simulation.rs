@@ -3,7 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{PrivacyStatement, legacy};
+use super::PrivacyStatement;
+use crate::stored;
 
 /// How agencies were simulated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +56,7 @@ impl PrivacyStatement {
         };
         label_as_real_job_only(
             &mut self.trust,
-            wording.pick(SIMULATION_TRUST, legacy::SIMULATION_TRUST),
+            wording.pick(SIMULATION_TRUST, stored::SIMULATION_TRUST),
         );
         if simulation == Simulation::Strategy && has_noise {
             self.trust.push(STRATEGY_TRUST.to_owned());
@@ -67,7 +68,7 @@ impl PrivacyStatement {
         if is_unmasked {
             label_as_real_job_only(
                 &mut self.cryptography,
-                wording.pick(NO_MASKS, legacy::NO_MASKS),
+                wording.pick(NO_MASKS, stored::NO_MASKS),
             );
         }
         // The warning about a table's bounds stays first, whichever mark is made first.
@@ -77,9 +78,9 @@ impl PrivacyStatement {
             self.not_covered.truncate(start + 1);
         }
         let limitation = if has_noise {
-            wording.pick(SIMULATED_NOISE, legacy::SIMULATED_NOISE)
+            wording.pick(SIMULATED_NOISE, stored::SIMULATED_NOISE)
         } else {
-            wording.pick(SIMULATED_WITHOUT_NOISE, legacy::SIMULATED_WITHOUT_NOISE)
+            wording.pick(SIMULATED_WITHOUT_NOISE, stored::SIMULATED_WITHOUT_NOISE)
         };
         self.not_covered.insert(start, limitation.to_owned());
         Self {

@@ -19,6 +19,7 @@ pub mod linear_algebra;
 pub mod marginals;
 mod method;
 pub mod regression;
+mod stored;
 pub mod subgroups;
 mod table;
 mod variable;
@@ -26,6 +27,7 @@ mod weight_floor;
 
 pub use analysis::Analysis;
 pub use contribution::{Contribution, RoundProgram, RoundSum, Sensitivity, sum_round, sum_units};
-pub use method::{AnalysisError, Context, Method, Methods, PublishedSum, Shape};
+pub use method::{AnalysisError, Context, Method, PublishedSum, Shape};
+pub use stored::Methods;
 pub use table::{Table, Unit};
 pub use variable::{Variable, VariableKind};

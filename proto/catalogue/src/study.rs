@@ -57,7 +57,7 @@ pub struct Study {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
     /// Pretrained models that the study's jobs may build on or evaluate, by their names on the hub. Defaults to any that
-    /// an agency's policy allows. Agencies need release 0.6.0 or later to read a study that lists some.
+    /// an agency's policy allows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bases: Vec<String>,
     /// Agencies that receive the request. Defaults to all that have the dataset.

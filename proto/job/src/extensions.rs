@@ -96,8 +96,8 @@ impl Extensions {
     }
 }
 
-/// Returns a document's canonical JSON without its extensions, which is the form that releases up to 0.6.0 read. A
-/// document with a critical extension is returned unchanged, so that they refuse it.
+/// Returns a document's canonical JSON without its extensions, by which stored source statements name a card
+/// before manifest version 16. A document with a critical extension is returned unchanged.
 #[must_use]
 pub fn plain_form(canonical: &str) -> Cow<'_, str> {
     let strip = || {

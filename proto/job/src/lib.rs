@@ -4,12 +4,14 @@
 //!
 //! This crate uses no sockets, clocks, files or databases. Its modules are layered, and each uses only those before it:
 //!
-//! 1. `operation`, `period`, `version`: kinds of round, periods, and what each manifest version computes.
+//! 1. `operation`, `period`, `version`: kinds of round, periods, and the manifest version.
 //! 2. `data`, then `family`: the `[data]` section and the model families. Queries are in `tributary-query`.
 //! 3. `spec`, then `manifest`: the whole job file with its defaults and checks, and its signed form.
 //! 4. `model`, then `evaluation`, `calibration` and `fairness`: the shared state, and the computations on sums.
 //! 5. `plan`, then `round_kinds`: a job's public parameters, and how each kind of round is planned and applied.
 //! 6. `job`, `source`: what the other crates work with.
+//!
+//! `stored` adds to these types the methods that describe earlier manifest versions.
 
 mod arithmetic;
 pub mod calibration;
@@ -27,6 +29,7 @@ pub mod plan;
 mod round_kinds;
 pub mod source;
 pub mod spec;
+mod stored;
 pub mod version;
 
 use tributary_settings::{serde_defaults, validation};
@@ -36,7 +39,7 @@ pub use family::layout::personal::Personal;
 pub use job::start::{
     Predecessor, StartError, StartModel, check_continuation, have_same_tokenizer,
 };
-pub use job::{Job, SpooledState, StepError, json};
+pub use job::{Job, OutdatedJob, RunnableJob, SpooledState, StepError, json};
 pub use manifest::{JobHash, Manifest, RosterEntry, Start};
 pub use model::centring::{Centre, Centring};
 pub use model::history::Evaluations;

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use tributary_secagg::Digest;
 
 use crate::spec::stage::{MAX_STAGES, Stage};
-use crate::spec::version::features;
 use crate::spec::{JobSpec, SpecError};
 use crate::version::Version;
 use tributary_ledger::canonical_json;
@@ -73,6 +72,10 @@ pub struct Start {
     /// The jobs that trained that model, oldest first. Empty before manifest version 14.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stages: Vec<Stage>,
+    /// In a continuation, the manifest version of the job that ran the plan's statistics round, if that is an earlier one. The
+    /// state keeps that round's sum, whose layout depends on the version. No round runs under it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statistics_version: Option<u32>,
 }
 
 /// Why a manifest is refused.
@@ -86,8 +89,7 @@ pub enum ManifestError {
     NotCanonical,
     /// The manifest version is not supported.
     #[error(
-        "manifest: version {found}; this software supports versions 1 to {MANIFEST_VERSION}, and needs an update for \
-         others"
+        "manifest: version {found}; this software reads versions 1 to {MANIFEST_VERSION}: upgrade it"
     )]
     Version {
         /// The version found.
@@ -129,30 +131,20 @@ impl Manifest {
         Version::new(self.version).ok_or(ManifestError::Version { found: self.version })
     }
 
+    /// Returns the version under which the statistics round is planned.
+    pub(crate) fn statistics_version(&self) -> Result<Version, ManifestError> {
+        let found = self.start.as_ref().and_then(|start| start.statistics_version);
+        let found = found.unwrap_or(self.version);
+        Version::new(found).ok_or(ManifestError::Version { found })
+    }
+
     /// Validates the specification, and checks that the roster lists exactly its agencies.
     pub fn validate(&self) -> Result<(), ManifestError> {
         // The error becomes a node's one-line reason for refusing the job, so only the first error is reported.
         let validation =
             if self.is_simulated() { self.spec.validate_simulated() } else { self.spec.validate() };
         validation.map_err(SpecError::first)?;
-        // Reject features that this manifest version does not support.
-        for (min_version, feature) in features(&self.spec) {
-            if self.version()? < min_version {
-                let text = format!(
-                    "version {} of the manifest does not support {}",
-                    self.version, feature.name
-                );
-                return Err(SpecError::new(feature.field, text).into());
-            }
-        }
-        let section = &self.spec.secure_aggregation;
-        if *section != section.for_version(self.version()?) {
-            let text = format!(
-                "version {} of the manifest supports neither reserve_spare_attempts nor always_allow_dropouts",
-                self.version
-            );
-            return Err(SpecError::new("secure_aggregation", text).into());
-        }
+        self.check_supported_by(self.version()?)?;
         let names: Vec<_> = self.roster.iter().map(|r| r.agency.as_str()).collect();
         if names != self.spec.agencies {
             return Err(ManifestError::Roster("must be the agencies of the job, in order".into()));
@@ -196,15 +188,14 @@ impl Manifest {
         if self.spec.query.is_some() {
             return Err(ManifestError::Start("a query cannot continue another job".to_owned()));
         }
-        if !self.version()?.supports_continuation() {
-            let text = format!("version {} does not support continuing another job", self.version);
+        if start.stages.len() > MAX_STAGES || listed.is_some_and(|last| last.job_hash != start.job)
+        {
+            let text = format!("may list {MAX_STAGES} stages, which must end with its job");
             return Err(ManifestError::Start(text));
         }
-        let max_stages = if self.version()?.lists_stages() { MAX_STAGES } else { 0 };
-        if start.stages.len() > max_stages || listed.is_some_and(|last| last.job_hash != start.job)
-        {
-            let text = format!("may list {max_stages} stages, which must end with its job");
-            return Err(ManifestError::Start(text));
+        if start.statistics_version.is_some() && self.spec.continuation.is_none() {
+            let text = "only a job that completes a plan has a statistics_version";
+            return Err(ManifestError::Start(text.to_owned()));
         }
         start.stages.iter().try_for_each(Stage::validate)?;
         // Require lower-case hex for the hashes, so that equal jobs have equal manifests.

@@ -142,11 +142,6 @@ impl Operation {
         self == Self::Attribution
     }
 
-    /// Whether counts in the sum determine feature standardisation or the fairness verdict.
-    pub(crate) fn has_decisive_counts(self) -> bool {
-        matches!(self, Self::Statistics | Self::Fairness)
-    }
-
     /// Returns the operations that a study allows by default: all except the fairness operations.
     #[must_use]
     pub fn allowed_by_default() -> Vec<Self> {

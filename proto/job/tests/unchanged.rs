@@ -1,16 +1,14 @@
 //! Snapshots of everything that the parties of a job must agree on: job hashes, round parameter hashes, planned
-//! releases (noisy sums) and privacy costs. If a line of a snapshot changes, agencies with older software would
-//! disagree about that job, so put the change behind a new manifest version (`src/version/`) or undo it. Do not change
-//! the names of snapshots or the labels inside them.
+//! releases (noisy sums) and privacy costs. If a line of a snapshot changes, a stored job would no longer verify,
+//! so put the change behind a new manifest version (`src/stored/`) or undo it. Do not change the names of snapshots, the
+//! labels inside them, or the jobs in `released/jobs.txt`.
 //!
-//! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes the lines for new sample jobs.
+//! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes the lines for a new version.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
 
 use serde_json::{Value, json};
 use tributary_dp::{Identification, PrivacyStatement};
@@ -40,8 +38,8 @@ const ACCOUNTANT_VERSIONS: [u32; 2] = [10, 11];
 /// composes them in parallel.
 const COMPOSITION_VERSIONS: [u32; 2] = [11, 12];
 
-/// The newest versions of releases 0.4.0 to 0.8.0.
-const RELEASE_VERSIONS: [u32; 5] = [13, 14, 15, 16, 17];
+/// The newest versions of releases 0.4.0 to 0.9.0.
+const RELEASE_VERSIONS: [u32; 6] = [13, 14, 15, 16, 17, 18];
 
 /// Declared records of the first agency, and the increment for each further agency.
 const RECORDS: u64 = 1000;
@@ -65,46 +63,19 @@ fn manifest(spec: &JobSpec, version: u32, records: u64) -> Manifest {
     serde_json::from_value(manifest).unwrap()
 }
 
-/// Parses a job file, using the fixed noise defaults of earlier software releases for statistics, evaluation and
-/// fairness. The current defaults depend on epsilon, but are ordinary settings and not part of a manifest version.
-fn parse_with_legacy_noise_defaults(text: &str, file: &toml::Table) -> JobSpec {
-    let lacks = |section: &str, key: &str| file.get(section).and_then(|s| s.get(key)).is_none();
-    let mut spec = JobSpec::from_toml(text).unwrap();
-    if lacks("privacy", "statistics_noise_multiplier") && spec.model.family().forest().is_none() {
-        spec.privacy.statistics_noise_multiplier = 20.0;
-    }
-    if let Some(section) =
-        spec.evaluation.as_mut().filter(|_| lacks("evaluation", "noise_multiplier"))
-    {
-        section.noise_multiplier = 10.0;
-    }
-    if let Some(section) = spec.fairness.as_mut().filter(|_| lacks("fairness", "noise_multiplier"))
-    {
-        section.noise_multiplier = 10.0;
-    }
-    spec
+/// Returns the stored jobs of these groups by their names. A line of the file has a group, a name and a specification.
+fn stored_jobs(groups: &[&str]) -> BTreeMap<String, JobSpec> {
+    let read = |line: &str| {
+        let [group, name, spec] = *line.splitn(3, ' ').collect::<Vec<_>>() else {
+            panic!("{line}")
+        };
+        groups.contains(&group).then(|| (name.to_owned(), serde_json::from_str(spec).unwrap()))
+    };
+    include_str!("released/jobs.txt").lines().filter_map(read).collect()
 }
 
-/// Collects every job file below a folder, keyed by file name. Scenario files are skipped, because they have no model
-/// section.
-fn jobs_in(folder: &Path, found: &mut BTreeMap<String, JobSpec>) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            jobs_in(&path, found);
-        } else if path.ends_with("demo/flights-trees.toml") {
-            // Skip this demo job: it uses the newest defaults, so its plan is meant to change.
-        } else if path.extension().is_some_and(|kind| kind == "toml") {
-            let text = fs::read_to_string(&path).unwrap();
-            let table: toml::Table = toml::from_str(&text).unwrap_or_default();
-            // A job that names a pretrained model has a family only after that model is resolved.
-            if table.get("model").and_then(|model| model.get("family")).is_some() {
-                let name = path.file_stem().unwrap().to_string_lossy().into_owned();
-                let duplicate = found.insert(name, parse_with_legacy_noise_defaults(&text, &table));
-                assert!(duplicate.is_none(), "{}: duplicate sample name", path.display());
-            }
-        }
-    }
+fn toy_job() -> JobSpec {
+    stored_jobs(&["scenario"]).remove("toy-job").unwrap()
 }
 
 /// Applies a JSON merge patch (RFC 7396), in which null removes a field.
@@ -242,11 +213,7 @@ fn costs(out: &mut String, spec: &JobSpec, plan: &Plan) {
 
 #[test]
 fn training_job_hashes_and_plans_are_unchanged() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut samples = BTreeMap::new();
-    for folder in ["benchmarks", "simulations"] {
-        jobs_in(&root.join(folder), &mut samples);
-    }
+    let samples = stored_jobs(&["benchmark", "scenario", "demo"]);
     assert!(samples.len() >= 13, "{:?}", samples.keys());
     let mut out = String::new();
     for (name, spec) in &samples {
@@ -328,11 +295,7 @@ fn query_noise_is_unchanged() {
 /// Agencies' policies identify custom networks by hash, so the hashes must not change.
 #[test]
 fn custom_network_hashes_and_plans_are_unchanged() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/family/graph/samples");
-    let mut samples = BTreeMap::new();
-    jobs_in(&folder, &mut samples);
-    // These manifest versions predate own losses.
-    samples.retain(|_, spec| !spec.model.has_own_loss());
+    let samples = stored_jobs(&["network"]);
     let mut out = String::new();
     for (name, spec) in &samples {
         describe(&mut out, name, spec, RECORDS, &CUSTOM_NETWORK_VERSIONS);
@@ -345,8 +308,7 @@ fn custom_network_hashes_and_plans_are_unchanged() {
 /// Covers counts so large that manifest versions before 9 clamp them to fit a lane.
 #[test]
 fn plans_for_many_agencies_with_large_tables_are_unchanged() {
-    let text = include_str!("../../../simulations/scenarios/toy-job.toml");
-    let toy = serde_json::to_value(JobSpec::from_toml(text).unwrap()).unwrap();
+    let toy = serde_json::to_value(toy_job()).unwrap();
     let agencies: Vec<String> = (0..100).map(|i| format!("a{i}")).collect();
     let spec = merged(toy, &json!({ "agencies": agencies, "evaluation": {} }));
     let spec: JobSpec = serde_json::from_value(spec).unwrap();
@@ -358,11 +320,7 @@ fn plans_for_many_agencies_with_large_tables_are_unchanged() {
 /// Noise calibration is identical on every processor, so this snapshot is portable.
 #[test]
 fn noise_for_a_target_epsilon_is_unchanged() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut samples = BTreeMap::new();
-    for folder in ["benchmarks", "simulations"] {
-        jobs_in(&root.join(folder), &mut samples);
-    }
+    let mut samples = stored_jobs(&["benchmark", "scenario", "demo"]);
     samples.retain(|_, spec| spec.privacy.epsilon.is_some());
     assert!(samples.len() >= 8, "{:?}", samples.keys());
     let mut out = String::new();
@@ -387,13 +345,7 @@ fn noise_for_a_target_epsilon_is_unchanged() {
 
 #[test]
 fn noise_of_jobs_with_held_out_records_is_unchanged() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut samples = BTreeMap::new();
-    jobs_in(&root.join("simulations"), &mut samples);
-    // The snapshot does not include the demo's jobs.
-    let mut demo = BTreeMap::new();
-    jobs_in(&root.join("simulations/scenarios/demo"), &mut demo);
-    samples.retain(|name, _| !demo.contains_key(name));
+    let samples = stored_jobs(&["scenario"]);
     let toy = samples["toy-job"].clone();
     let variants = variants(&toy).into_iter().map(|(name, spec)| (name.to_owned(), spec));
     let mut out = String::new();
@@ -410,8 +362,7 @@ fn noise_of_jobs_with_held_out_records_is_unchanged() {
 /// The toy job's variants have the same keys as under earlier versions, so any difference is due to the version alone.
 #[test]
 fn plans_under_the_versions_of_recent_releases_are_unchanged() {
-    let text = include_str!("../../../simulations/scenarios/toy-job.toml");
-    let toy = parse_with_legacy_noise_defaults(text, &toml::from_str(text).unwrap());
+    let toy = toy_job();
     let mut out = String::new();
     for version in RELEASE_VERSIONS {
         for (name, spec) in [("no change", toy.clone())].into_iter().chain(variants(&toy)) {

@@ -13,7 +13,6 @@ pub mod description;
 pub mod export;
 mod hash;
 pub mod hugging_face;
-mod legacy;
 pub mod merged;
 pub mod peft;
 pub mod provenance;
@@ -21,6 +20,7 @@ pub mod reading;
 pub mod readme;
 pub mod release;
 pub mod release_list;
+mod stored;
 pub mod tensor_file;
 pub mod xgboost;
 

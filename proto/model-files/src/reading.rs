@@ -60,7 +60,7 @@ impl ReadingRules {
         }
         let cards: Vec<Codebook> = in_force.into_values().collect::<Option<_>>()?;
         let rules = Self::from_cards(&job.spec().data, &cards);
-        (rules != Self::default() || !job.version().predates_release_0_7()).then_some(rules)
+        (rules != Self::default() || job.version().states_reading_rules()).then_some(rules)
     }
 
     /// Reads the rules in a model's metadata; `None` if the file has none.

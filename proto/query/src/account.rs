@@ -11,7 +11,7 @@ use tributary_analysis_rounds::account::{
     AccountLayout, Change, Counted, Fate, Item, Omission, RowAccount, WEIGHT, unchecked_sampling,
 };
 
-use super::{Column, Filter, Key, Methods, Moments, QuerySpec, Tally};
+use super::{Column, Filter, Key, Moments, QuerySpec, Tally};
 use crate::Rules;
 
 /// Maximum number of an SQL query's checks, which are the bits of one word.
@@ -158,12 +158,6 @@ impl QuerySpec {
         self
     }
 
-    /// Returns the query as it is asked of older software, without a row account.
-    #[must_use]
-    pub fn without_account(self) -> Self {
-        Self { methods: Methods::Version13, complete_lists: BTreeSet::new(), ..self }
-    }
-
     /// Returns the warning for an answer that has no account to say whether the sampling of persons' rows removed any.
     pub(crate) fn unchecked_sampling_warning(&self) -> Option<String> {
         let counts_all_persons =
@@ -284,6 +278,7 @@ impl QuerySpec {
 
 #[cfg(test)]
 mod tests {
+    use crate::Methods;
     use tributary_dp::Release;
     use tributary_secagg::Thresholds;
 

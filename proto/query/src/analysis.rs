@@ -4,7 +4,7 @@
 use tributary_analysis_rounds::derived::is_same_name;
 use tributary_analysis_rounds::{Analysis, Context, Shape, Variable, VariableKind};
 
-use super::{Column, Methods, QuerySpec, Selection};
+use super::{Column, QuerySpec, Selection};
 use tributary_settings::validation::{SpecError, require};
 use tributary_value::terminal::printable;
 
@@ -20,23 +20,6 @@ impl QuerySpec {
     #[must_use]
     pub fn without_display(self) -> Self {
         Self { analysis: self.analysis.map(Analysis::without_display), ..self }
-    }
-
-    /// Sets the methods, given the newest that all parties support. A query that version 15 does not change keeps
-    /// version 14, so that older clients can read it and an earlier answer is found again.
-    #[must_use]
-    pub fn with_methods(self, newest: Methods) -> Self {
-        let limit = if self.differs_in_version_15() { newest } else { Methods::Version14 };
-        Self { methods: newest.min(limit), ..self }
-    }
-
-    fn differs_in_version_15(&self) -> bool {
-        let regression = self.analysis.as_ref().and_then(Analysis::regression);
-        if !self.is_exact_analysis() && regression.is_some() {
-            return true;
-        }
-        let is_timestamp = |name: &str| self.columns.get(name).is_some_and(Column::is_timestamp);
-        self.computed_columns().into_iter().any(is_timestamp)
     }
 
     /// Returns the columns with whose values an analysis or a derived variable computes.

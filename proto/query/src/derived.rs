@@ -118,9 +118,6 @@ impl QuerySpec {
         if tributary_settings::serde_defaults::is_default(derived) {
             return self.check_slow_calls(&Program::default());
         }
-        let problem = "derived variables and overlap weights need release 0.5.0 at the aggregator and all agencies; \
-            leave out the agencies that have not upgraded";
-        require(self.methods.has_derived_variables(), FIELD, problem)?;
         let is_listed = |name: &String| self.columns.contains_key(name);
         let are_valid =
             derived.codes.iter().all(|(name, codes)| is_listed(name) && codes.len() <= MAX_VALUES);
@@ -325,7 +322,6 @@ mod tests {
             (deriving("x + 1"), "`columns` does not list"),
             (deriving("a +\n b"), "on one line"),
             (QuerySpec { person, ..deriving("a") }, "is the name of a column"),
-            (deriving("a").without_account(), "need release 0.5.0"),
             (mistyped, "another type"),
         ] {
             let error = spec.validate().unwrap_err().to_string();

@@ -23,9 +23,9 @@ mod norm;
 mod overlap;
 mod partial_evaluation;
 mod release;
-mod rules;
 #[doc(hidden)]
 pub mod samples;
+mod stored;
 mod tally;
 mod time;
 
@@ -42,7 +42,7 @@ pub use filter::{Comparison, Filter, SqlBool};
 pub use formula::{Formula, Operator};
 pub use key::{Key, Label};
 pub use overlap::is_possible;
-pub use rules::Rules;
+pub use stored::Rules;
 pub use tally::{Layout, MAX_SUMS, Measure, Moments, TableLayout, Tally};
 pub use time::{TimeField, TimePart, TimeUnit};
 pub use tributary_analysis_rounds::Methods;

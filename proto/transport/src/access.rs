@@ -71,6 +71,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         "/tributary.v1.Control/SearchCatalogue",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
+    ("/tributary.v1.Control/ShowVersion", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Control/RequestAccess", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListStudies", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     // The service also checks that researchers close only their own studies.

@@ -104,7 +104,6 @@ causes! {
     PolicyInvalid = "policy-invalid", Some(NodeOperator), "a valid policy file at {}";
     PolicyChanged = "policy-changed", Some(NodeOperator), "the policy of {} to allow it again";
     DatasetUnreadable = "dataset-unreadable", Some(NodeOperator), "the dataset at {} to become readable";
-    TableChanged = "table-changed", Some(NodeOperator), "the table with which it began at {}, because that has changed";
     NotResumed = "not-resumed", Some(NodeOperator), "{} to repair or abandon a stored job that cannot be resumed";
     ModelMissing = "model-missing", Some(NodeOperator), "{} to fetch the model's files";
     Failures = "failures", Some(NodeOperator), "{} to complete a round that keeps failing";
@@ -152,9 +151,6 @@ impl Cause {
             }
             Self::ApprovalRevoked => {
                 "`tributary node study approve`, or `tributary node study deny` to leave the job"
-            }
-            Self::TableChanged => {
-                "restore the earlier file, or ask the submitter for `tributary job cancel` and `tributary job continue`"
             }
             Self::AgencyRevoked => {
                 "`tributary job cancel`; `tributary job continue` then trains the rest of a job that has begun"

@@ -34,7 +34,6 @@ fn hello() -> impl Strategy<Value = Hello> {
     (any::<u32>(), text(), dataset, resume).prop_map(
         |(version, software_version, datasets, resume)| Hello {
             manifest_version: version % 7,
-            min_manifest_version: version % 5,
             process: (version % 2 == 0).then_some([7; 16]),
             waiting_jobs: vec![[version as u8; 32]; version as usize % 3],
             training_jobs: 1 + version % 4,
@@ -65,7 +64,6 @@ fn hello() -> impl Strategy<Value = Hello> {
                     name: DatasetName::new(name).unwrap(),
                     declared_records,
                     card: (declared_records % 2 == 0).then_some([5; 32]),
-                    extended_card: None,
                 })
                 .collect(),
             resume: resume.map(|(job, next_round, epoch, upload)| Resume {
@@ -133,7 +131,7 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         (dataset_name(), some_bytes(), vec(any::<u8>(), 64)).prop_map(
             |(dataset, card, signature)| {
                 let signature = signature.try_into().unwrap();
-                FromNode::Card(Card { dataset, card, signature, plain_signature: None })
+                FromNode::Card(Card { dataset, card, signature })
             }
         ),
         (any::<[u8; 32]>(), one_of(StudyAnswer::ALL), 1..=u64::MAX).prop_map(
@@ -505,28 +503,13 @@ fn file_chunks_reject_path_traversal() {
 }
 
 #[test]
-fn submission_carries_the_job_with_and_without_defaults() {
-    let request = |toml_without_defaults: &str| v1::SubmitJobRequest {
-        job_toml: "with defaults".into(),
+fn submission_carries_the_job_and_the_clients_version() {
+    let request = |job_toml: &str| v1::SubmitJobRequest {
+        job_toml: job_toml.into(),
         from_job: String::new(),
-        open_job_toml: toml_without_defaults.into(),
-        max_manifest_version: 14,
+        manifest_version: 19,
     };
-    for (toml_without_defaults, expected) in
-        [("", None), ("without defaults", Some("without defaults"))]
-    {
-        let parsed = control::SubmitJob::try_from(request(toml_without_defaults)).unwrap();
-        assert_eq!(parsed.open_job_toml.as_deref(), expected);
-        assert_eq!(v1::SubmitJobRequest::from(parsed), request(toml_without_defaults));
-    }
+    let parsed = control::SubmitJob::try_from(request("name = 'toy'")).unwrap();
+    assert_eq!(v1::SubmitJobRequest::from(parsed), request("name = 'toy'"));
     assert!(control::SubmitJob::try_from(request(&" ".repeat(1024 * 1024 + 1))).is_err());
-    // An older aggregator does not set `chose_defaults`, so `default_notes` parses as `None`. If a newer aggregator
-    // sets the flag but sends no notes, `default_notes` is an empty list.
-    for chose_defaults in [false, true] {
-        let reply =
-            v1::SubmitJobReply { job: "toy-1".into(), chose_defaults, ..Default::default() };
-        let parsed = control::SubmissionReply::try_from(reply.clone()).unwrap();
-        assert_eq!(parsed.default_notes, chose_defaults.then(Vec::new));
-        assert_eq!(v1::SubmitJobReply::from(parsed), reply);
-    }
 }

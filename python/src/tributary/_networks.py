@@ -173,9 +173,6 @@ class Program:
     def load(self, folder: Path) -> nn.Module:
         """Returns the trained module for the model in a folder, and puts the earlier stage beside that model."""
         (folder / FILL_VALUES_FILE).unlink(missing_ok=True)
-        # An aggregator of release 0.6.0 writes no reading rules into the file.
-        if self.fill_values and "reading" not in load_model(folder).description:
-            (folder / FILL_VALUES_FILE).write_text(json.dumps(self.fill_values), encoding="utf-8")
         if self._stage:
             (folder / BASE_FILE).write_bytes(self._stage.read_bytes())
         return load(_copied(self.module), load_model(folder))

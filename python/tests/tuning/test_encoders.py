@@ -33,10 +33,10 @@ class Encoders(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.folder = Path(folder.name)
 
-    def compare(self, base, files, pool, prefix="", layers=1, defaults=2, **model):
+    def compare(self, base, files, pool, prefix="", layers=1, **model):
         """Trains a head, and adapters on ``layers`` blocks, on ``base``, whose files are in the folder ``files``. Returns the model card."""
         out = self.folder / "out"
-        settings = {"defaults": defaults} | {f"model.{key}": value for key, value in {"lora.layers": layers, **model}.items()}
+        settings = {f"model.{key}": value for key, value in {"lora.layers": layers, **model}.items()}
         fitted = tributary.tune(ROWS, base, target="label", epsilon=None, rounds=3, out=out, progress=False, settings=settings)
         encoder = transformers.AutoModel.from_pretrained(files)
         encoder = peft.PeftModel.from_pretrained(encoder, out) if layers else encoder
@@ -95,8 +95,7 @@ class Encoders(unittest.TestCase):
         self.compare(MINI_LM, download(MINI_LM), lambda states: states.mean(0))
 
     def test_e5_reads_its_prompt_and_the_card_says_so(self):
-        # These defaults give a head without text features.
-        card = self.compare(E5, download(E5), lambda states: states.mean(0), "query: ", layers=0, defaults=1, embedding_norm=4.0)
+        card = self.compare(E5, download(E5), lambda states: states.mean(0), "query: ")
         self.assertIn("query: {text}", json.dumps(card))
 
     def test_the_first_token_in_the_built_in_trainer(self):

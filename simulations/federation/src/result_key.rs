@@ -6,9 +6,9 @@ use crate::error::SimulationError;
 
 /// The version in the keys of cached results and simulation checkpoints.
 ///
-/// It is independent of the software version, so stored results survive an upgrade. Releases 0.1.0 to 0.3.0 all wrote
-/// this value. Change it only to invalidate every stored result.
-pub const KEY_VERSION: &str = "0.1.0";
+/// It is independent of the software version, so stored results survive an upgrade. Change it when the same job gives other
+/// results, as it does under a new manifest version.
+pub const KEY_VERSION: &str = "0.10.0";
 
 /// Hash of a job and of everything else that a result depends on (`others`). `domain` is the hash's domain separation
 /// label.

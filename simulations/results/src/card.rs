@@ -111,7 +111,7 @@ pub fn check_figures(
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
     let mut derived = build(replayed)?;
-    // An older aggregator does not warn of withheld records.
+    // The stored card of an older job may have no warning of withheld records.
     let stated_warnings = stated.get("row_warnings").and_then(Value::as_array).map_or(0, Vec::len);
     if replayed.job.version().warns_of_withheld_records()
         || stated_warnings > derived.row_warnings.len()

@@ -201,7 +201,7 @@ fn mismatched_metadata_key(
         }
     }
     // Models of earlier manifest versions lack the metadata that marks them as simulated.
-    if !replay.job.version().predates_release_0_4()
+    if replay.job.version().marks_simulated_models()
         && replay.job.manifest().is_simulated() != metadata.contains_key(KEY_SIMULATION)
     {
         return Ok(Some(KEY_SIMULATION));

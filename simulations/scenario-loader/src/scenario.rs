@@ -315,7 +315,7 @@ impl Scenario {
     pub fn choose_hyperparameters(&mut self, declared: &[u64]) -> Option<String> {
         self.job = self.conditions.resolve_job(&self.written, declared);
         let submitted = self.written.resolve(declared);
-        if let Some(text) = self.written.describe_ignored_settings(&submitted) {
+        for text in self.written.describe_ignored_settings(&submitted) {
             warning!("setting_ignored", "{text}").emit();
         }
         self.written.describe_defaults(&submitted)

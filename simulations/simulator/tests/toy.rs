@@ -721,17 +721,3 @@ fn report_lists_the_dropout_and_can_be_regenerated() {
     let error = report::write(dir.path()).unwrap_err().to_string();
     assert!(error.contains("not the job log that summary.json was made from"), "{error}");
 }
-
-#[test]
-fn run_finishes_if_its_manifest_version_implies_the_attempt_settings() {
-    let out = tempfile::tempdir().unwrap();
-    let summary = run(out.path(), |scenario| {
-        scenario.job.training.rounds = 15;
-        scenario.job.privacy.mode = PrivacyMode::None;
-        scenario.job.privacy.epsilon = None;
-        scenario.job.secure_aggregation.keep_attempts_of_version_12();
-    });
-    assert_eq!(summary.training_rounds, 15);
-    let manifest = std::fs::read_to_string(out.path().join("run/manifest.json")).unwrap();
-    assert!(!manifest.contains("always_allow_dropouts"), "{manifest}");
-}

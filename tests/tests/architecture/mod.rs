@@ -14,6 +14,7 @@ mod samples;
 mod sensitivity;
 mod sources;
 mod spelling;
+mod versions;
 mod wording;
 
 pub use sources::files;

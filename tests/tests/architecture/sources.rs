@@ -34,26 +34,6 @@ fn source_files_are_small_and_have_module_docs() {
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
 }
 
-#[test]
-fn manifest_versions_are_reached_through_named_predicates() {
-    let root = tributary_tests::root();
-    let exempt =
-        ["proto/job/src/version/", "proto/job/src/spec/version/", "tests/", "tests.rs", "fixtures"];
-    let numbered =
-        ["TWELVE", "THIRTEEN", "FOURTEEN", "FIFTEEN", "SIXTEEN", "SEVENTEEN", "EIGHTEEN"]
-            .map(|n| format!("Version::{n}"));
-    let mut found = files(&root, "rs");
-    found.retain(|path| {
-        let name = path.strip_prefix(&root).unwrap().display().to_string();
-        let code = super::cycles::production_code(&std::fs::read_to_string(path).unwrap());
-        !exempt.iter().any(|part| name.contains(part)) && numbered.iter().any(|n| code.contains(n))
-    });
-    assert!(
-        found.is_empty(),
-        "name the behaviour in proto/job/src/version/predicates.rs: {found:?}"
-    );
-}
-
 /// `cargo xtask test` does not run doc tests, because that would parse every crate once more.
 #[test]
 fn comments_contain_no_doc_tests() {

@@ -18,7 +18,7 @@ const DAEMONS: &str = "access agency audit backup budget ca catalogue certificat
 const EXEMPT: [(&str, &str); 4] = [
     ("tests/", "tests run the aliases, and hold the output of released versions"),
     ("tests.rs", "tests hold the output of released versions"),
-    ("legacy.rs", "verification compares this text word for word"),
+    ("/stored", "verification compares this text word for word"),
     ("node-daemon/src/state/lock.rs", "released versions read the lock file"),
 ];
 

@@ -1,10 +1,13 @@
-//! Runs federations in which a node, the aggregator or a client is the real program of release 0.8.0.
+//! Runs federations in which a node, the aggregator or a client is the real program of release 0.9.0.
 //! `cargo xtask test --part released` builds that program, and names its folder in `TRIBUTARY_RELEASED_BINARIES`.
 
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 use tributary_tests::call::{call, expect_words};
+use tributary_tests::evidence::Evidence;
 use tributary_tests::{Outcome, Process, SHORT_TIMEOUT, eventually};
 
 use crate::identity::setup::{free_port, shell};
@@ -14,8 +17,8 @@ const OLD: &str = "\"$RELEASED/tributary\"";
 const NEW: &str = "tributary";
 
 /// The newest manifest version of each program.
-const OLD_MANIFEST: u32 = 17;
-const NEW_MANIFEST: u32 = 18;
+const OLD_MANIFEST: u32 = 18;
+const NEW_MANIFEST: u32 = 19;
 
 const CODEBOOK: &str = "key = 'stay'\ncolumns.x.number = { min = 0, max = 9 }\ncolumns.y.category.values = ['yes', 'no']\n";
 
@@ -26,45 +29,49 @@ const JOB: &str = "name = 'mixed'\ndescription = 'd'\nagencies = ['a', 'b', 'c']
     privacy = { mode = 'record', epsilon = 0.5, delta = 1e-6 }\ncard.name_agencies = true\n\
     secure_aggregation = { min_survivors = 3, corrupt_fraction = 0.0, dropout_fraction = 0.0 }\n";
 
-const STUDY: &str = "purpose = 'p'\ndataset = 'visits'\nepsilon = 1.0\nuntil = '2099-01-01'\n\
-    title = 'Stays'\nbases = ['made-up/tiny']\nextensions.later = 1\n";
+const QUERY: &str = "query --epsilon 0.2 'SELECT y, COUNT(*) FROM visits GROUP BY y'";
 
-/// An aggregator with the agencies a, b and c, whose nodes have confirmed a key, and the researcher ada.
+const AGENCIES: [&str; 4] = ["a", "b", "c", "d"];
+
+/// An aggregator with up to four agencies, whose nodes have confirmed a key, and the researcher ada.
 struct Mixed {
-    daemons: Vec<Process>,
+    /// By data directory.
+    daemons: BTreeMap<String, Process>,
     roster: String,
     released: std::path::PathBuf,
     folder: tempfile::TempDir,
 }
 
 impl Mixed {
-    fn start(aggregator: &str, nodes: [&str; 3]) -> Option<Self> {
+    fn start(aggregator: &str, nodes: &[&str]) -> Option<Self> {
         let Some(released) = std::env::var_os("TRIBUTARY_RELEASED_BINARIES") else {
-            eprintln!("skipped: TRIBUTARY_RELEASED_BINARIES names no folder with release 0.8.0");
+            eprintln!("skipped: TRIBUTARY_RELEASED_BINARIES names no folder with release 0.9.0");
             return None;
         };
         let (released, folder) =
             (tributary_tests::root().join(released), tempfile::tempdir().unwrap());
-        let mut mixed = Self { daemons: Vec::new(), roster: String::new(), released, folder };
-        expect_words("the released program", &mixed.run(OLD, "--version").ok(), &[" 0.8.0 "]);
+        let mut mixed = Self { daemons: BTreeMap::new(), roster: String::new(), released, folder };
+        expect_words("the released program", &mixed.run(OLD, "--version").ok(), &[" 0.9.0 "]);
         let rows: String = (0..300)
             .map(|row| format!("s{},{},{}\n", 7 * row, row % 9, ["yes", "no"][row % 2]))
             .collect();
         mixed.write("visits.csv", &format!("stay,x,y\n{rows}"));
         mixed.write("visits.card.toml", CODEBOOK);
-        mixed.write("job.toml", &format!("defaults = 3\n{JOB}"));
-        // This setting needs manifest version 18, and has no fallback once it is stated.
-        mixed.write("newer.toml", &format!("defaults = 3\n{JOB}data.canonical_split = true\n"));
+        mixed.write("job.toml", JOB);
+        mixed.write("long.toml", &JOB.replace("rounds = 20", "rounds = 200"));
         mixed
             .run(
                 aggregator,
                 &format!("aggregator init --data-dir central --listen 127.0.0.1:{}", free_port()),
             )
             .ok();
-        let invite = "aggregator invite --data-dir central --out . a b c --researcher ada --codebook visits.card.toml";
-        mixed.run(aggregator, invite).ok();
-        mixed.serve(aggregator, "aggregator serve --data-dir central", "aggregator serves");
-        let nodes = ["a", "b", "c"].into_iter().zip(nodes);
+        let invite = format!(
+            "aggregator invite --data-dir central --out . {} --researcher ada --codebook visits.card.toml",
+            AGENCIES[..nodes.len()].join(" ")
+        );
+        mixed.run(aggregator, &invite).ok();
+        mixed.serve_aggregator(aggregator);
+        let nodes = AGENCIES.into_iter().zip(nodes);
         for (agency, program) in nodes.clone() {
             let setup = format!(
                 "node setup {agency}.invitation --data-dir {agency} --path visits.csv --preset trial --min-survivors 3 \
@@ -86,6 +93,7 @@ impl Mixed {
             mixed.serve_node(program, agency);
         }
         mixed.run(OLD, "connect --invitation ada.invitation --identity ada").ok();
+        mixed.wait_for_cards();
         Some(mixed)
     }
 
@@ -111,25 +119,38 @@ impl Mixed {
         self.run(client, &format!("{arguments} --identity ada"))
     }
 
-    fn serve(&mut self, program: &str, arguments: &str, ready: &str) {
+    /// Starts the daemon of a data directory, after stopping the one that runs there.
+    fn serve(&mut self, program: &str, directory: &str, arguments: &str, ready: &str) {
+        self.stop(directory);
         let log = tempfile::NamedTempFile::new_in(self.folder.path()).unwrap().keep().unwrap().1;
-        let mut process = Process::spawn(arguments, &mut self.command(program, arguments), &log);
+        let arguments = format!("{arguments} --data-dir {directory}");
+        let mut process = Process::spawn(&arguments, &mut self.command(program, &arguments), &log);
         process.wait_for_log(ready, SHORT_TIMEOUT);
-        self.daemons.push(process);
+        self.daemons.insert(directory.to_owned(), process);
+    }
+
+    fn stop(&mut self, directory: &str) {
+        if let Some(daemon) = self.daemons.remove(directory) {
+            daemon.terminate(SHORT_TIMEOUT);
+        }
+    }
+
+    fn serve_aggregator(&mut self, program: &str) {
+        self.serve(program, "central", "aggregator serve", "aggregator serves");
     }
 
     fn serve_node(&mut self, program: &str, agency: &str) {
-        let arguments = format!("node serve --data-dir {agency} --trainer reference");
-        self.serve(program, &arguments, "session with the aggregator is open");
+        let ready = "session with the aggregator is open";
+        self.serve(program, agency, "node serve --trainer reference", ready);
     }
 
-    /// Waits until a client verifies the cards of three connected agencies, with their key.
-    fn wait_for_cards(&self, client: &str) {
+    /// Waits until all nodes are connected, and a client verifies their cards.
+    fn wait_for_cards(&self) {
         eventually("the client sees the cards", SHORT_TIMEOUT, || {
-            let text = self.ask(client, "catalogue search --json").ok();
+            let text = self.ask(NEW, "catalogue search --json").ok();
             let mut entries: Vec<Value> = serde_json::from_str(&text).unwrap();
             entries.retain(|entry| entry["card"]["key"] == "stay" && entry["connected"] == true);
-            (entries.len() == 3).then_some(()).ok_or(text)
+            (entries.len() == self.daemons.len() - 1).then_some(()).ok_or(text)
         });
     }
 
@@ -138,34 +159,57 @@ impl Mixed {
         self.ask(client, &format!("job submit {file}")).ok().lines().next().unwrap().to_owned()
     }
 
-    /// Waits for a job, which must have this manifest version, and checks its release with every program that knows that
-    /// version.
-    fn finish(&self, id: &str, client: &str, aggregator: &str, version: u32) {
-        self.ask(client, &format!("job status {id} --wait")).ok();
-        self.run(aggregator, &format!("job export {id} --out {id} --data-dir central")).ok();
-        self.ask(client, &format!("model release {id} --out {id}-release")).ok();
-        let manifest: Value =
-            serde_json::from_str(&self.read(&format!("{id}/manifest.json"))).unwrap();
-        let is_downgraded = version == OLD_MANIFEST;
-        assert_eq!(manifest["version"], version);
-        assert_eq!(manifest["spec"]["data"]["canonical_split"].is_null(), is_downgraded);
-        assert_eq!(manifest["spec"]["data"]["key_column"], "stay");
-        assert_eq!(self.read(&format!("{id}/sources.jsonl")).lines().count(), 3);
-        for verifier in [NEW].into_iter().chain(is_downgraded.then_some(OLD)) {
-            self.run(
-                verifier,
-                &format!("model verify {id}-release --roster {} --evidence {id}", self.roster),
-            )
-            .ok();
-            self.ask(verifier, &format!("model lineage {id}")).ok();
-        }
+    /// Waits until a job's status has all these words.
+    fn wait_for_status(&self, id: &str, words: &[&str]) {
+        eventually("the job's status has the words", SHORT_TIMEOUT, || {
+            let text = self.ask(NEW, &format!("job status {id}")).stdout;
+            words.iter().all(|word| text.contains(word)).then_some(()).ok_or(text)
+        });
     }
 
-    /// Runs the job with the newest defaults, and returns its identifier.
-    fn train(&self, version: u32) -> String {
-        let id = self.submit(NEW, "job.toml");
-        self.finish(&id, NEW, NEW, version);
+    /// Exports and verifies a job's evidence, which must have this manifest version.
+    fn evidence(&self, id: &str, version: u32) -> Evidence {
+        self.ask(NEW, &format!("job export {id} --out {id}")).ok();
+        self.run(NEW, &format!("model verify --run {id} --roster {}", self.roster)).ok();
+        let evidence = Evidence::read(&self.folder.path().join(id));
+        assert_eq!(evidence.job.manifest().version, version);
+        evidence
+    }
+
+    /// Waits until a job is done, and verifies its release with its evidence.
+    fn finish(&self, id: &str, version: u32) -> Evidence {
+        self.ask(NEW, &format!("job status {id} --wait")).ok();
+        let evidence = self.evidence(id, version);
+        self.ask(NEW, &format!("model release {id} --out {id}-release")).ok();
+        let verify = format!("model verify {id}-release --roster {} --evidence {id}", self.roster);
+        self.run(NEW, &verify).ok();
+        evidence
+    }
+
+    /// Submits the long job with the released client, and waits until it has trained for some rounds.
+    fn begin_long_job(&self) -> String {
+        let id = self.submit(OLD, "long.toml");
+        eventually("the job trains", SHORT_TIMEOUT, || {
+            let text = self.ask(OLD, &format!("job status {id} --json")).ok();
+            let status: Value = serde_json::from_str(&text).unwrap();
+            (status["round"].as_u64() >= Some(10)).then_some(()).ok_or(text)
+        });
         id
+    }
+
+    /// Returns the epsilon that an agency has spent, and the epsilon that it has spent or reserved.
+    fn budget(&self, program: &str, agency: &str) -> (f64, f64) {
+        let text = self.run(program, &format!("node budget show --json --data-dir {agency}")).ok();
+        let budget = &serde_json::from_str::<Value>(&text).unwrap()["visits"];
+        (budget["spent"].as_f64().unwrap(), budget["committed"].as_f64().unwrap())
+    }
+
+    /// Waits until an agency has no reservation, and returns the epsilon that it has spent.
+    fn wait_for_release(&self, program: &str, agency: &str) -> f64 {
+        eventually("the reservation is released", SHORT_TIMEOUT, || {
+            let (spent, committed) = self.budget(program, agency);
+            (committed <= spent).then_some(spent).ok_or(format!("{committed} for {spent}"))
+        })
     }
 
     /// Waits until an agency's program exports the signed release of job `id` for the address `model`.
@@ -178,97 +222,103 @@ impl Mixed {
             said.contains(&format!("job {id},")).then_some(()).ok_or(said)
         });
     }
-
-    fn query(&self, client: &str) {
-        let answer = self
-            .ask(client, "query --epsilon 0.2 'SELECT y, COUNT(*) FROM visits GROUP BY y'")
-            .ok();
-        expect_words("the answer", &answer, &["yes"]);
-    }
-
-    /// Requests a study with an extension that no program knows, and waits until all agencies have approved it.
-    fn request_study(&self) {
-        self.write("study.toml", STUDY);
-        let hash = self.ask(NEW, "study request study.toml").last_line();
-        eventually("every agency has approved", SHORT_TIMEOUT, || {
-            let text = self.ask(NEW, &format!("study status {hash} --json")).ok();
-            (text.matches("\"approved\"").count() == 3).then_some(()).ok_or(text)
-        });
-    }
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.8.0"]
-fn a_released_node_trains_downgraded_jobs_and_follows_promotions() {
-    let Some(mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
-    mixed.wait_for_cards(NEW);
-    let promote = |model: &str| {
-        mixed.run(NEW, &format!("model promote {model} --data-dir central")).ok();
-    };
-    let first = mixed.train(OLD_MANIFEST);
-    promote("mixed@1");
-    let candidate = mixed.train(OLD_MANIFEST);
-    mixed.wait_for_model(OLD, "c", "mixed@2", &candidate);
-    mixed.wait_for_model(OLD, "c", "mixed@current", &first);
-    // A promotion, and then a rollback.
-    for (model, id) in [("mixed@2", &candidate), ("mixed@1", &first)] {
-        promote(model);
-        mixed.wait_for_model(OLD, "c", "mixed@current", id);
-        mixed.wait_for_model(NEW, "a", "mixed@current", id);
+#[ignore = "slow: it needs the programs of release 0.9.0"]
+fn an_outdated_node_stays_a_member_and_only_its_own_jobs_wait() {
+    let Some(mut mixed) = Mixed::start(OLD, &[OLD; 4]) else { return };
+    mixed.write("all.toml", &JOB.replace("'c']", "'c', 'd']"));
+    let earlier = mixed.submit(OLD, "all.toml");
+    mixed.finish(&earlier, OLD_MANIFEST);
+    mixed.wait_for_model(OLD, "d", "mixed@1", &earlier);
+    mixed.serve_aggregator(NEW);
+    for agency in ["a", "b", "c"] {
+        mixed.serve_node(NEW, agency);
     }
-    mixed.query(NEW);
-    mixed.request_study();
-}
+    mixed.wait_for_cards();
+    let spent = mixed.budget(OLD, "d");
 
-#[test]
-#[ignore = "slow: it needs the programs of release 0.8.0"]
-fn a_job_with_a_newer_setting_waits_until_a_released_node_is_upgraded() {
-    let Some(mut mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
-    mixed.wait_for_cards(NEW);
-    let id = mixed.submit(NEW, "newer.toml");
-    eventually("the status names the agency and the setting", SHORT_TIMEOUT, || {
-        let text = mixed.ask(NEW, &format!("job status {id}")).ok();
-        let words = ["newer agency-node at c", "data.canonical_split"];
-        words.iter().all(|word| text.contains(word)).then_some(()).ok_or(text)
+    let waiting = mixed.submit(NEW, "all.toml");
+    mixed.wait_for_status(&waiting, &["newer agency-node at d", "0.10.0"]);
+    mixed.finish(&mixed.submit(NEW, "job.toml"), NEW_MANIFEST);
+    let answer = mixed.ask(NEW, QUERY);
+    let said = format!("{}{}", answer.stdout, answer.stderr);
+    expect_words("the query", &said, &["must upgrade its node"]);
+    expect_words("the answer", &answer.ok(), &["yes"]);
+    let draft = mixed.ask(NEW, "job new visits --target y --epsilon 0.5").ok();
+    expect_words("the draft", &draft, &[r#"agencies = ["a", "b", "c"]"#]);
+    assert_eq!(mixed.budget(OLD, "d"), spent);
+
+    mixed.run(OLD, "node renew --data-dir d").ok();
+    mixed.run(NEW, "model recall mixed@1 --reason 'wrong labels' --data-dir central").ok();
+    eventually("the outdated node knows of the recall", SHORT_TIMEOUT, || {
+        let said = mixed.run(OLD, "node model list --data-dir d").ok();
+        said.contains("recalled").then_some(()).ok_or(said)
     });
-    mixed.daemons.pop().unwrap().terminate(SHORT_TIMEOUT);
-    mixed.serve_node(NEW, "c");
-    mixed.finish(&id, NEW, NEW, NEW_MANIFEST);
+
+    mixed.serve_node(NEW, "d");
+    mixed.finish(&waiting, NEW_MANIFEST);
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.8.0"]
-fn a_released_aggregator_lacks_the_newer_features_until_it_is_upgraded() {
-    let Some(mut mixed) = Mixed::start(OLD, [NEW; 3]) else { return };
-    mixed.wait_for_cards(NEW);
-    let first = mixed.submit(NEW, "job.toml");
-    mixed.finish(&first, NEW, OLD, OLD_MANIFEST);
-    mixed.wait_for_model(NEW, "a", "mixed@current", &first);
-    mixed.ask(NEW, "job submit newer.toml").refused(&["too old", "canonical_split"]);
-    mixed.query(NEW);
-
-    mixed.daemons.remove(0).terminate(SHORT_TIMEOUT);
-    mixed.serve(NEW, "aggregator serve --data-dir central", "aggregator serves");
-    mixed.wait_for_cards(NEW);
-    let second = mixed.train(NEW_MANIFEST);
-    mixed.wait_for_model(NEW, "a", "mixed@current", &second);
-    mixed.wait_for_model(NEW, "a", "mixed@1", &first);
-}
-
-#[test]
-#[ignore = "slow: it needs the programs of release 0.8.0"]
-fn a_released_client_works_beside_newer_jobs() {
-    let Some(mixed) = Mixed::start(NEW, [NEW; 3]) else { return };
-    mixed.wait_for_cards(OLD);
-    let newer = mixed.train(NEW_MANIFEST);
-    let own = mixed.submit(OLD, "job.toml");
-    mixed.finish(&own, OLD, NEW, OLD_MANIFEST);
-    mixed.query(OLD);
-    for command in ["job list", &format!("job status {newer}"), "model lineage --dataset a/visits"]
-    {
-        expect_words(command, &mixed.ask(OLD, command).ok(), &[&newer]);
+#[ignore = "slow: it needs the programs of release 0.9.0"]
+fn upgraded_nodes_and_clients_refuse_a_released_aggregator() {
+    let Some(mixed) = Mixed::start(OLD, &[NEW; 3]) else { return };
+    for command in ["job submit job.toml", QUERY] {
+        mixed.ask(NEW, command).refused(&["upgrade the aggregator to release 0.10.0"]);
     }
-    mixed.ask(OLD, &format!("job submit job.toml --from-job {newer}")).refused(&["upgrade"]);
-    mixed.request_study();
-    expect_words("the studies", &mixed.ask(OLD, "study list").ok(), &["Stays"]);
+    let id = mixed.submit(OLD, "job.toml");
+    mixed.wait_for_status(&id, &["upgrade the aggregator to release 0.10.0"]);
+    assert_eq!(mixed.budget(NEW, "a"), (0.0, 0.0));
+}
+
+#[test]
+#[ignore = "slow: it needs the programs of release 0.9.0"]
+fn a_released_client_submits_nothing() {
+    let Some(mixed) = Mixed::start(NEW, &[NEW; 3]) else { return };
+    for command in ["job submit job.toml", QUERY] {
+        mixed.ask(OLD, command).refused(&["upgrade it to release 0.10.0"]);
+    }
+    assert_eq!(mixed.ask(NEW, "job list --json").ok().trim(), "[]");
+}
+
+#[test]
+#[ignore = "slow: it needs the programs of release 0.9.0"]
+fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
+    let Some(mut mixed) = Mixed::start(OLD, &[OLD; 3]) else { return };
+    let interrupted = mixed.begin_long_job();
+    mixed.stop("central");
+    let queued = mixed.run(OLD, "job submit job.toml --data-dir central").last_line();
+    mixed.run(OLD, &format!("job hold {queued} --data-dir central")).ok();
+    let (spent, committed) = mixed.budget(OLD, "a");
+    assert!(0.0 < spent && spent < committed, "{spent} of {committed}");
+
+    // The node a is upgraded before the aggregator, and the others after it.
+    mixed.stop("a");
+    mixed.serve_aggregator(NEW);
+    mixed.wait_for_status(&interrupted, &["upgraded", &format!("job continue {interrupted}")]);
+    mixed.wait_for_release(OLD, "b");
+    for agency in ["a", "b", "c"] {
+        mixed.serve_node(NEW, agency);
+        mixed.wait_for_release(NEW, agency);
+    }
+    assert!(mixed.budget(NEW, "a").0 >= spent, "the charges stay");
+    mixed.wait_for_cards();
+
+    let before = mixed.evidence(&interrupted, OLD_MANIFEST);
+    let continuation = mixed.ask(NEW, &format!("job continue {interrupted}")).last_line();
+    let after = mixed.finish(&continuation, NEW_MANIFEST);
+    let (planned, continued) = (before.job.plan(), after.job.plan());
+    assert_eq!(after.first.params, before.state.params);
+    assert_eq!(before.rounds.len() + after.rounds.len(), planned.rounds as usize);
+    assert_eq!(continued.noise_multiplier, planned.noise_multiplier);
+    let card: Value =
+        serde_json::from_str(&mixed.read(&format!("{continuation}-release/model-card.json")))
+            .unwrap();
+    let epsilon = card["privacy"]["epsilon"].as_f64().unwrap();
+    assert!((0.49..=0.5).contains(&epsilon), "{epsilon}");
+
+    mixed.ask(NEW, &format!("job resume {queued}")).ok();
+    mixed.finish(&queued, NEW_MANIFEST);
 }

@@ -19,7 +19,6 @@ Each of these pages lists the settings of one file, with their defaults and mean
 `tributary aggregator reference FILE` print the same text, and also [the sections of a job that programs write](job.md#sections-that-programs-write).
 Unknown settings are refused everywhere. A dash means that a setting has no default value, or that its description explains
 what happens without it. Samples with comments are in [deploy/config](../../../deploy/config/).
-The defaults apply if all parties run the current release; see [Mixed versions](../upgrading.md#mixed-versions).
 
 | page | |
 |---|---|

@@ -1,7 +1,7 @@
 //! Tests the way of a key from the codebook, through each agency's confirmation, to a job's `data.key_column`.
 
 use tributary_job::spec::DataSpec;
-use tributary_job::{JobSpec, Version, WrittenJob};
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_tests::call::expect_words;
 use tributary_tests::{SHORT_TIMEOUT, eventually};
@@ -55,7 +55,6 @@ fn a_job_gets_only_a_key_that_all_agencies_share_and_that_keeps_its_split() {
         choose(["id"; 3], &|job| *job = JobSpec { evaluation: None, ..job.outline() }.into()),
         "/"
     );
-    assert_eq!(choose(["id"; 3], &|job| job.limit_version(Version::OF_RELEASE_0_6)), "/");
     assert_eq!(choose(["id"; 3], &|job| job.data.key_column = Some("own".into())), "own/abc");
     for (person, expected) in [("id", "id/"), ("who", "/abc")] {
         assert_eq!(

@@ -39,7 +39,8 @@ fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
     let declared = vec![10_000; agencies];
     let spec = WrittenJob::from_toml(&format!("{head}\n{sections}")).unwrap().resolve(&declared);
     let mut in_advance = spec.clone();
-    in_advance.secure_aggregation.keep_attempts_of_version_12();
+    in_advance.secure_aggregation.reserve_spare_attempts = true;
+    in_advance.secure_aggregation.always_allow_dropouts = true;
     [spec, in_advance].map(|spec| Plan::expected(&spec, &declared, false).unwrap())
 }
 

@@ -29,7 +29,7 @@ fn job_waits_for_its_largest_agency_until_that_returns_or_is_excused() {
     }
     federation.serve_nodes();
     let text = Job { dataset: "visits".into(), ..federation.job(60) }.to_toml();
-    let job = federation.aggregator.try_submit(&format!("defaults = 3\n{text}")).last_line();
+    let job = federation.aggregator.try_submit(&text).last_line();
     federation.aggregator.wait_for_round(&job, 2);
     let round = stop_north(&mut federation, &job);
     federation.node("north").serve();

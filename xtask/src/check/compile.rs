@@ -15,9 +15,6 @@ use crate::support::ui;
 /// The only package that links libtorch.
 pub(super) const TORCH_PACKAGE: &str = "tributary-torch";
 
-/// The former name of the package `tributary`. It builds the same files, so commands over the workspace leave it out.
-const FORMER_PACKAGE: &str = "simulate";
-
 /// The packages whose programs tests start.
 const PROGRAM_PACKAGES: [&str; 4] =
     ["tributary", "tributary-node", "tributary-server", TORCH_PACKAGE];
@@ -72,15 +69,13 @@ impl Compiler<'_> {
         command.arg("--locked");
         match packages {
             Packages::Workspace => {
-                command.args(["--workspace", "--exclude", FORMER_PACKAGE]);
+                command.arg("--workspace");
                 if !self.has_torch {
                     command.args(["--exclude", TORCH_PACKAGE]);
                 }
             }
             Packages::Named(names) => {
-                let names = names.iter().filter(|name| {
-                    *name != FORMER_PACKAGE && (self.has_torch || *name != TORCH_PACKAGE)
-                });
+                let names = names.iter().filter(|name| self.has_torch || *name != TORCH_PACKAGE);
                 command.args(names.flat_map(|name| ["-p", name]));
             }
         }

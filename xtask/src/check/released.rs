@@ -13,8 +13,8 @@ use crate::support::repo::Repo;
 /// The environment variable that names the folder of the released program.
 const VARIABLE: &str = "TRIBUTARY_RELEASED_BINARIES";
 
-/// The last commit of release 0.8.0.
-const COMMIT: &str = "0aa4ff467f411dcece24177cc33a6ac17bb717d3";
+/// The last commit of release 0.9.0.
+const COMMIT: &str = "b26e7af2902802e25c4ce9e85651abd4ff9a8f2f";
 
 /// Returns the variable for the tests. Unless the user has set it, the program is built if the cache lacks it.
 pub(super) fn install(repo: &Repo) -> Result<(&'static str, String)> {

@@ -1,10 +1,8 @@
 //! The train/holdout split of a [`Dataset`]. It is derived from the columns that have been read, so it needs no
 //! extra memory while a table is read.
 
-use tributary_job::Version;
-
 use super::Dataset;
-use crate::holdout::{ContentHash, SplitSecret, is_held_out, public_key, split_keys};
+use crate::holdout::{SplitSecret, is_held_out, public_key, split_keys};
 use crate::persons::Persons;
 
 /// Number of copies of a text that a secret split keeps on one side, so that a model is not evaluated on a text that it
@@ -31,43 +29,8 @@ impl Dataset {
     /// # Panics
     /// If there is no such record.
     pub fn is_held_out(&self, row: u32, share: f64) -> bool {
-        self.is_held_out_in(Version::NEWEST, row, share)
-    }
-
-    /// Returns whether a record is held out under the rule of the given manifest version.
-    ///
-    /// # Panics
-    /// If there is no such record.
-    pub fn is_held_out_in(&self, version: Version, row: u32, share: f64) -> bool {
-        let row = row as usize;
-        // From manifest version 2 on, duplicate records are numbered, so that they are held out independently.
-        if version.numbers_equal_records() || self.persons.is_some() {
-            let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
-            return is_held_out(keys[row], share);
-        }
-        let mut content = Vec::new();
-        self.add_content(row, &mut content);
-        is_held_out(ContentHash::digest(&content), share)
-    }
-
-    /// Sorts `units`, which are record indices (or text indices if the dataset groups token windows by text), by
-    /// content rather than by position. Sums in this order are bit-identical regardless of where identical units are in
-    /// the table.
-    ///
-    /// # Panics
-    /// If there is no such record or text.
-    pub fn sort_by_content(&self, units: &mut [u32]) {
         let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
-        let split_key = |unit: u32| keys[self.rows_of_unit(unit as usize).start];
-        let content = |unit: u32| {
-            let mut content = Vec::new();
-            let traits = self.describe_unit(unit as usize, &mut content);
-            (content, traits)
-        };
-        // Split keys rarely tie, so contents are rarely compared.
-        units.sort_by(|a, b| {
-            split_key(*a).cmp(&split_key(*b)).then_with(|| content(*a).cmp(&content(*b)))
-        });
+        is_held_out(keys[row as usize], share)
     }
 
     pub(super) fn compute_split_keys(&self) -> Vec<u32> {
@@ -144,7 +107,7 @@ impl Dataset {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::holdout::content_digest;
+    use crate::holdout::{ContentHash, content_digest};
     use tributary_job::spec::{DataSpec, FeatureSpec, GroupSpec, LabelSpec, Transform};
 
     fn table(has_person_column: bool) -> Dataset {
@@ -197,18 +160,11 @@ mod tests {
             content.extend([0, 1, u32::MAX][i as usize % 3].to_le_bytes());
             let copies = earlier.iter().filter(|other| **other == content).count() as u32;
             earlier.push(content.clone());
-            let (key_with_duplicate_index, content_only_key) =
-                (public_key(&content_digest(&content), copies), ContentHash::digest(&content));
+            let key_with_duplicate_index = public_key(&content_digest(&content), copies);
             for share in [0.1, 0.3, 0.7] {
                 assert_eq!(
                     data.is_held_out(i, share),
                     is_held_out(key_with_duplicate_index, share),
-                    "{i}"
-                );
-                let version_1 = Version::new(1).unwrap();
-                assert_eq!(
-                    data.is_held_out_in(version_1, i, share),
-                    is_held_out(content_only_key, share),
                     "{i}"
                 );
             }
@@ -234,8 +190,7 @@ mod tests {
         assert_eq!(men(""), men("f,1,1\n"));
     }
 
-    /// An added duplicate goes to one side of the split. The other side keeps the same records, which `sort_by_content`
-    /// puts in the same order.
+    /// An added duplicate goes to one side of the split. The other side keeps the same records, perhaps in another order.
     #[test]
     fn added_record_changes_only_one_side_of_the_split() {
         let spec = DataSpec::new(
@@ -252,13 +207,14 @@ mod tests {
                 part.retain(|row| data.is_held_out(*row, 0.4) == held);
                 let in_file_order: Vec<u32> =
                     part.iter().map(|row| data.numerics.row(*row as usize)[0].to_bits()).collect();
-                data.sort_by_content(&mut part);
                 let content = |row: &u32| {
                     let mut content = Vec::new();
                     data.add_content(*row as usize, &mut content);
                     content
                 };
-                (part.iter().map(content).collect::<Vec<_>>(), in_file_order)
+                let mut contents: Vec<_> = part.iter().map(content).collect();
+                contents.sort();
+                (contents, in_file_order)
             })
         };
         let (before, mut reordered_cases) = (parts(&rows), 0);
@@ -278,13 +234,11 @@ mod tests {
     }
 
     #[test]
-    fn split_keeps_a_persons_records_together_in_every_version() {
+    fn split_keeps_a_persons_records_together() {
         let data = table(true);
-        let held = |version, row| data.is_held_out_in(Version::new(version).unwrap(), row, 0.4);
         for row in 0..200 {
             let split_key = ContentHash::digest(format!("p{}", row / 2).as_bytes());
-            assert_eq!(held(2, row), is_held_out(split_key, 0.4));
-            assert_eq!(held(1, row), held(2, row));
+            assert_eq!(data.is_held_out(row, 0.4), is_held_out(split_key, 0.4));
         }
     }
 

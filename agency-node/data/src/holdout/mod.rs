@@ -109,8 +109,7 @@ fn partitioned_split_keys<T: Eq + std::hash::Hash>(
     keys
 }
 
-/// 64-bit FNV-1a (Fowler, Noll, Vo) with a final bit-mixing step, reduced to 32 bits. Jobs of manifest version 1 use it
-/// directly as the split key, so identical records share a key.
+/// 64-bit FNV-1a (Fowler, Noll, Vo) with a final bit-mixing step, reduced to 32 bits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ContentHash(u64);
 

@@ -55,8 +55,8 @@ impl Records {
         self.picture_shape().is_some() && self.mapping.appearance().is_none()
     }
 
-    /// Checks that a job reads all of a picture's pixels, and not its top rows. Only jobs of manifest version 14 have
-    /// `row_account`, so earlier ones run as they did.
+    /// Checks that a job reads all of a picture's pixels, and not its top rows. A block of pixels is checked only with
+    /// `row_account`, so that stored models without it still predict.
     pub(super) fn check_pixel_count(&self, spec: &DataSpec) -> Result<(), MappingError> {
         let Some(shape) = self.picture_shape() else { return Ok(()) };
         let reads_other_count = |feature: &&FeatureSpec| match feature {

@@ -69,9 +69,9 @@ pub fn score_records(
         .plan()
         .for_operation(Operation::Attribution)
         .ok_or(ContributionError::MissingGapDirection)?;
-    let (spec, version, holdout) = (job.spec(), operation_plan.version, operation_plan.holdout);
+    let (spec, holdout) = (job.spec(), operation_plan.holdout);
     let (model, repair) = (attribution_model(spec), Repair::from_spec(spec));
-    let is_trained_on = |row: &u32| !data.is_held_out_in(version, *row, holdout);
+    let is_trained_on = |row: &u32| !data.is_held_out(*row, holdout);
     let training_sample: Vec<u32> = (0..data.len() as u32).filter(is_trained_on).collect();
     let mut unit_weights = vec![1.0; data.len()];
     if let Some(units) = unit_grouping(operation_plan, data)? {

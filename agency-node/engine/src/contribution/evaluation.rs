@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
-use tributary_job::evaluation::{Bins, TaskCounts, measures_person_rows, person_rows_value};
+use tributary_job::evaluation::{Bins, TaskCounts, person_rows_value};
 use tributary_job::{Job, OperationPlan};
 use tributary_training::scoring::event_times::EventCounts;
 use tributary_training::scoring::model_pair::Model;
@@ -44,7 +44,7 @@ impl Contribution for Evaluation {
         let job = input.job.map(|(job, _)| job);
         let min_divisor = scale.map(|scale| scale.rows).or(operation.counts_once.then_some(1.0));
         let person_rows = job
-            .filter(|job| measures_person_rows(job.spec(), operation.version))
+            .filter(|job| job.measures_person_rows())
             .map(|_| data.persons().ok_or(ContributionError::MissingPersonColumn))
             .transpose()?
             .map(|persons| BoundedSum::unbounded(vec![sum_person_rows(persons, &held_out)]));
@@ -96,8 +96,7 @@ fn sum_metrics(
         return counts.contribution(trainer, parameters, (data, normalisation), units, min_divisor);
     }
     let bins = match trainer.outputs() {
-        1 if operation.version.counts_by_log_odds() => Bins::LogOdds,
-        1 => Bins::Probability,
+        1 => Bins::LogOdds,
         _ => Bins::Confidence,
     };
     let bins = (bins, bin_count);

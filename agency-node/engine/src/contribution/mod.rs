@@ -204,21 +204,11 @@ impl<'a> RoundInput<'a> {
 
     /// Keeps the privacy units of the subset (training or held-out) that the release uses. Membership depends only on
     /// the unit itself, so the result is still a Poisson sample.
-    ///
-    /// A unit of one subset must not affect a sum over the other, even through floating-point summation order.
-    /// Identical records are assigned to subsets by position, so adding one can change the order of the units in the
-    /// other subset. Manifest versions that charge such subsets separately therefore sort the units by content.
     fn retain_release_subset(&self, mut units: Vec<u32>) -> Vec<u32> {
         match self.operation.operation.part() {
-            Part::All => return units,
+            Part::All => {}
             Part::Trained => units.retain(|unit| !self.is_held_out(*unit)),
             Part::HeldOut => units.retain(|unit| self.is_held_out(*unit)),
-        }
-        let OperationPlan { mechanism, unit, version, holdout, .. } = self.operation;
-        let needs_canonical_order =
-            mechanism.release().is_some() && version.sorts_parts_by_content() && *holdout > 0.0;
-        if needs_canonical_order && *unit == Unit::Record {
-            self.data.sort_by_content(&mut units);
         }
         units
     }
@@ -236,12 +226,12 @@ impl<'a> RoundInput<'a> {
 
     /// Whether a unit is left out of training.
     fn is_held_out(&self, unit: u32) -> bool {
-        let (version, holdout) = (self.operation.version, self.operation.holdout);
+        let holdout = self.operation.holdout;
         let row = match self.persons {
             None => Some(unit),
             Some(persons) => persons.rows_of(unit).first().copied(),
         };
-        holdout > 0.0 && row.is_some_and(|row| self.data.is_held_out_in(version, row, holdout))
+        holdout > 0.0 && row.is_some_and(|row| self.data.is_held_out(row, holdout))
     }
 }
 
@@ -255,11 +245,7 @@ pub(crate) fn unit_grouping<'a>(
     data: &'a Dataset,
 ) -> Result<Option<&'a Persons>, ContributionError> {
     match (operation.unit, data.persons()) {
-        (Unit::Record, _)
-            if operation.release().is_some() && operation.version.protects_texts() =>
-        {
-            Ok(data.texts())
-        }
+        (Unit::Record, _) if operation.release().is_some() => Ok(data.texts()),
         (Unit::Record | Unit::Silo, _) => Ok(None),
         (Unit::Person, Some(persons)) => Ok(Some(persons)),
         (Unit::Person, None) => Err(ContributionError::MissingPersonColumn),

@@ -1,6 +1,6 @@
 //! The statistics round, which computes the count, sum and sum of squares of each feature that is to be standardised.
-//! For tree models, it counts records by column, range of values and outcome (label) instead. From manifest version
-//! 14, it also counts the rows that are used, left out or changed, and from version 17 the labels of each target.
+//! For tree models, it counts records by column, range of values and outcome (label) instead. With a row account,
+//! it also counts the rows that are used, left out or changed, and the labels of each target.
 
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;

@@ -4,14 +4,12 @@
 //! The engine's caller supplies the text of each published card. [`consent::columns`](crate::consent::columns) decides
 //! which columns a job may read.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use tributary_catalogue::card_digest;
-use tributary_job::extensions::plain_form;
 use tributary_job::{Job, JobSpec};
+use tributary_wire::DatasetName;
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
-use tributary_wire::{Capability, DatasetName};
 
 use super::admission::deferral::{Deferral, Obstacle};
 use super::{Engine, Output, SplitOrigin};
@@ -99,15 +97,9 @@ impl Engine {
         ))
     }
 
-    /// Returns a dataset's card as canonical JSON, with its extensions or in its plain form.
-    fn card_text(&self, dataset: &str, with_extensions: bool) -> Option<Cow<'_, str>> {
-        let text = self.cards.get(dataset)?.as_str();
-        Some(if with_extensions { text.into() } else { plain_form(text) })
-    }
-
-    /// Returns the hash of [`Self::card_text`].
-    pub(super) fn card_hash(&self, dataset: &str, with_extensions: bool) -> Option<[u8; 32]> {
-        self.card_text(dataset, with_extensions).map(|text| card_digest(text.as_bytes()).0)
+    /// Returns the hash of a dataset's card.
+    pub(super) fn card_hash(&self, dataset: &str) -> Option<[u8; 32]> {
+        self.cards.get(dataset).map(|text| card_digest(text.as_bytes()).0)
     }
 
     /// Returns the columns that the dataset's card hides, which no query may read. The list is empty unless the job is
@@ -128,18 +120,15 @@ impl Engine {
     /// Signs and sends the card of a registered dataset.
     pub(super) fn send_card(&self, dataset: DatasetName, out: &mut Vec<Output>) {
         let is_registered = self.setup.datasets.contains_key(dataset.as_str());
-        let text = self.card_text(dataset.as_str(), self.aggregator.has(Capability::Extensions));
-        let Some(text) = text.filter(|_| is_registered) else {
+        let Some(text) = self.cards.get(dataset.as_str()).filter(|_| is_registered) else {
             out.push(Output::Note(format!(
                 "the aggregator requested the card of {dataset}, but this node offers no card for that dataset"
             )));
             return;
         };
-        let sign = |text: &str| self.setup.identity.sign(&card_digest(text.as_bytes()).0);
-        let plain = plain_form(&text);
-        let (signature, plain_signature) = (sign(&text), (plain != text).then(|| sign(&plain)));
+        let signature = self.setup.identity.sign(&card_digest(text.as_bytes()).0);
         let card = text.as_bytes().to_vec();
-        out.push(Output::Send(FromNode::Card(Card { dataset, card, signature, plain_signature })));
+        out.push(Output::Send(FromNode::Card(Card { dataset, card, signature })));
     }
 }
 

@@ -3,8 +3,8 @@
 use std::str::Utf8Error;
 
 use tributary_catalogue::CardError;
-use tributary_job::PlanError;
 use tributary_job::model::state::StateError;
+use tributary_job::{OutdatedJob, PlanError};
 use tributary_model_files::description::DescriptionError;
 use tributary_model_files::export::ExportError;
 use tributary_secagg::Fault;
@@ -43,6 +43,9 @@ pub(super) enum TransferError {
 /// Why a stored job cannot be resumed after a restart.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RestoreError {
+    /// An earlier release has begun the job.
+    #[error(transparent)]
+    Outdated(#[from] OutdatedJob),
     /// The job's manifest is invalid.
     #[error(transparent)]
     Manifest(#[from] PlanError),

@@ -10,11 +10,6 @@ use super::{ActiveJob, Engine};
 use crate::budget_ledger::BudgetLedger;
 
 impl Engine {
-    /// Returns the oldest manifest version that the policy accepts, which `Hello` states.
-    pub fn min_manifest_version(&self) -> u32 {
-        self.setup.policy.min_manifest_version
-    }
-
     /// Returns whether the node can reconnect without losing or missing an attempt. Reconnecting is safe while a masked
     /// vector awaits upload, because the aggregator waits for that vector. Between rounds, reconnecting is safe only if
     /// no job message has arrived recently (`is_idle`), because each attempt opens as soon as the previous one ends.
@@ -47,10 +42,9 @@ impl Engine {
         self.published = Default::default();
         let datasets = self.setup.datasets.iter().filter_map(|(name, source)| {
             self.check_withdrawn(name).ok()?;
-            let (card, declared_records) = (self.card_hash(name, false), source.declared_records);
-            let extended_card = self.card_hash(name, true).filter(|hash| Some(*hash) != card);
+            let (card, declared_records) = (self.card_hash(name), source.declared_records);
             let name = DatasetName::new(name.as_str()).ok()?;
-            Some(Dataset { name, declared_records, card, extended_card })
+            Some(Dataset { name, declared_records, card })
         });
         // The field `resume` reports the most recently active job, and `other_jobs` the remaining training jobs.
         let first = self.jobs.first();
@@ -63,7 +57,6 @@ impl Engine {
             datasets: datasets.collect(),
             resume: first.map(resume_point),
             manifest_version: MANIFEST_VERSION,
-            min_manifest_version: self.min_manifest_version(),
             capabilities: Capabilities::own(),
             process: self.process_id,
             withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
@@ -72,8 +65,7 @@ impl Engine {
             ledger: None,
             training_jobs: self.max_training_jobs(),
             other_jobs: others.map(resume_point).take(MAX_TRAINING_JOBS as usize - 1).collect(),
-            // Each of these jobs occupies a job slot, so the node must learn whether the job has ended, even from an
-            // older aggregator that ignores `other_jobs`.
+            // Each of these jobs occupies a job slot, so the node must learn whether the job has ended.
             waiting_jobs: self
                 .jobs
                 .iter()

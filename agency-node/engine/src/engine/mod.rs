@@ -35,15 +35,15 @@ use std::sync::Arc;
 
 use tributary_data::Dataset;
 use tributary_dp::{DpError, SecretRng};
-use tributary_job::{EncodedState, Job, Manifest};
+use tributary_job::{EncodedState, Job, Manifest, RunnableJob};
 use tributary_ledger::Entry;
 use tributary_secagg::{Identity, ServerMessage, Upload, VerifyingKey};
 use tributary_training::Trainer;
-use tributary_wire::reasons::released;
+use tributary_wire::Text;
+use tributary_wire::reasons::stored;
 use tributary_wire::session::{
     self, FromNode, JobReply, Report, ReportCode, Secagg, ToNode, Withdrawal,
 };
-use tributary_wire::{Capabilities, Text};
 
 use crate::audit::Event;
 use crate::budget_ledger::{BudgetError, BudgetLedger};
@@ -140,8 +140,6 @@ pub struct Engine {
     cards: BTreeMap<String, String>,
     /// The same cards in parsed form, because a job's permission is checked against its card at most protocol steps.
     parsed_cards: BTreeMap<String, CardLookup>,
-    /// The capabilities that the aggregator announced in its latest session.
-    aggregator: Capabilities,
     recent_samplers: job::samplers::RecentSamplers,
     sample_seeds: job::sample_seeds::SampleSeeds,
     /// Datasets that no new job may use. Their sources remain available while a running job needs them.
@@ -370,9 +368,6 @@ pub struct StoredJob {
     pub answered: Option<(u32, u8)>,
     /// The encoded client state, or the latest charged vector of an analysis.
     pub client_state: Option<Vec<u8>>,
-    /// The fingerprint of the job's table, if release 0.5.0 or an earlier one has charged a round that depends on it.
-    /// Later releases name the table in each charge.
-    pub held_out: Option<String>,
 }
 
 impl StoredJob {
@@ -385,6 +380,11 @@ impl StoredJob {
     pub fn keeps_tensors(&self) -> bool {
         let manifest = Manifest::from_canonical(&self.manifest);
         manifest.is_ok_and(|manifest| !manifest.spec.training.personal.is_empty())
+    }
+
+    /// Returns whether an earlier release has begun the job, so that it cannot run any more.
+    pub fn is_outdated(&self) -> bool {
+        Job::from_canonical(&self.manifest).is_ok_and(|job| RunnableJob::check(&job).is_err())
     }
 
     /// Returns whether the job is a query.
@@ -420,7 +420,6 @@ impl Engine {
             process_id: None,
             cards: BTreeMap::new(),
             parsed_cards: BTreeMap::new(),
-            aggregator: Capabilities::default(),
             recent_samplers: Default::default(),
             sample_seeds: Default::default(),
             retired: BTreeSet::new(),
@@ -487,7 +486,7 @@ impl Engine {
     }
 
     fn restore_job(&mut self, stored: &StoredJob) -> Result<(), error::RestoreError> {
-        let planned = Job::from_canonical(&stored.manifest)?;
+        let planned = RunnableJob::new(Job::from_canonical(&stored.manifest)?)?;
         let placement = self.place_stored_job(&planned);
         self.free_memory_for(&planned, placement);
         let periods = self.period_filter(&planned).map_err(error::RestoreError::Unavailable)?;
@@ -525,10 +524,22 @@ impl Engine {
         self.study_replies.invalidate();
     }
 
+    /// Ends a stored job that [is outdated](StoredJob::is_outdated). Its reservation is released, and its charges stay. The
+    /// returned outputs must be persisted.
+    pub fn end_outdated(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
+        self.end_stored(
+            now,
+            stored,
+            "this node was upgraded, and cannot run a job of an earlier release",
+        )
+    }
+
     /// Ends a stored job that has not been resumed, with the given outcome.
     fn end_stored(&mut self, now: &Now, stored: &StoredJob, outcome: &str) -> Vec<Output> {
         let manifest = Manifest::from_canonical(&stored.manifest);
         let name = manifest.map_or_else(|_| "?".to_owned(), |manifest| manifest.spec.name);
+        // Listing the job as unresumable keeps its personalised tensors, like those of any finished job.
+        self.unresumable_jobs.push(UnresumableJob::new(stored, outcome.to_owned()));
         let mut out = Vec::new();
         self.end_job_locally(now, stored.hash(), &name, outcome.to_owned(), &mut out);
         out
@@ -576,7 +587,6 @@ impl Engine {
         let mut out = Vec::new();
         match frame {
             ToNode::Welcome(welcome) => {
-                self.aggregator = welcome.capabilities;
                 out.push(Output::Note(format!(
                     "session with the aggregator is open (aggregator version {})",
                     welcome.software_version
@@ -680,7 +690,7 @@ impl Engine {
 
     /// Handles the aggregator's notice that a job has ended, whether the job is waiting, running or unresumable.
     fn handle_job_end(&mut self, now: &Now, end: &session::JobEnd, out: &mut Vec<Output>) {
-        let mut outcome = released::outcome_text(end.outcome, &end.text.to_string());
+        let mut outcome = stored::outcome_text(end.outcome, &end.text.to_string());
         // Close the job's stored approval request unconditionally, because it may predate this process and so not be
         // in memory.
         self.close_request(end.job, outcome.clone(), out);

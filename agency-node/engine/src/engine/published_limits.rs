@@ -1,8 +1,7 @@
 //! The policy and budget limits that this node publishes to the aggregator if `publish_limits` is set, and
 //! its pinned keys, which it always publishes.
 //!
-//! The limits are sent in a heartbeat frame, so older aggregators accept the frame and ignore the limits in it. The
-//! limits do not depend on any data record.
+//! The limits are sent in a heartbeat frame, and do not depend on any data record.
 
 use std::collections::BTreeMap;
 

@@ -56,8 +56,7 @@ impl JobSlots {
     }
 
     /// Returns the job that the hello frame names first: the training job for which the aggregator most recently sent a
-    /// message, or else the newest training job, or else the query. An older aggregator that trains one job at a time
-    /// ignores the other jobs in that frame.
+    /// message, or else the newest training job, or else the query.
     pub(super) fn first(&self) -> Option<&ActiveJob> {
         let latest = self.latest.and_then(|hash| self.get(&hash));
         latest.or(self.training.last()).or(self.query.as_deref())

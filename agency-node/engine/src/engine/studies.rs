@@ -39,9 +39,9 @@ pub(super) struct StudyReplies {
     last_full_check: String,
     /// The time at which approved studies were last rechecked, truncated to a multiple of ten seconds.
     last_approved_check: String,
-    /// Whether the aggregator has offered a study. Older aggregators offer none, and end the session if they receive a
-    /// study reply.
-    aggregator_supports_studies: bool,
+    /// Whether the aggregator has offered a study in this session. With the first offer, the node also answers the studies
+    /// that will not be offered.
+    was_offered_a_study: bool,
 }
 
 impl StudyReplies {
@@ -55,7 +55,7 @@ impl StudyReplies {
     /// Resets the state for a new session, in which every study is offered again.
     pub(super) fn reset(&mut self) {
         self.answers.clear();
-        self.aggregator_supports_studies = false;
+        self.was_offered_a_study = false;
     }
 }
 
@@ -67,7 +67,7 @@ impl Engine {
         offer: &StudyOffer,
         out: &mut Vec<Output>,
     ) {
-        if !std::mem::replace(&mut self.study_replies.aggregator_supports_studies, true) {
+        if !std::mem::replace(&mut self.study_replies.was_offered_a_study, true) {
             self.answer_unoffered_studies(now, out);
         }
         let hash = study_digest(&offer.study);

@@ -5,7 +5,7 @@
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, Release, SecretRng};
-use tributary_job::{Job, ModelState, OperationPlan};
+use tributary_job::{Job, ModelState, OperationPlan, RunnableJob};
 use tributary_secagg::{Digest, Identity};
 use tributary_training::Trainer;
 
@@ -20,7 +20,7 @@ pub use crate::contribution::CustomTraining;
 
 /// A job that is simulated without secure aggregation.
 pub struct UnmaskedJob {
-    job: Job,
+    job: RunnableJob,
     /// Held only so that the noise samplers' precomputed tables stay cached between rounds.
     _samplers: Vec<DiscreteGaussian>,
 }
@@ -63,7 +63,7 @@ impl UnmaskedJob {
     ///
     /// # Errors
     /// Fails if no sampler supports the plan's noise.
-    pub fn new(job: Job) -> Result<Self, Refusal> {
+    pub fn new(job: RunnableJob) -> Result<Self, Refusal> {
         let samplers = samplers(&job)?;
         Ok(Self { job, _samplers: samplers })
     }
@@ -102,7 +102,7 @@ impl UnmaskedJob {
     ) -> Result<Addend, ContributionError> {
         let plan = self.job.plan();
         let (mut rng, noise) = randomness;
-        if operation.release().is_none() && operation.version.repeats_exact_rounds() {
+        if operation.release().is_none() {
             let seed = exact::round_seed(agency.identity, &self.job, state.completed, hash);
             rng = exact::randomness(seed);
         }

@@ -36,7 +36,7 @@ impl Engine {
     /// Returns the offered training jobs that wait only for their model and records to be loaded.
     pub fn starting_jobs(&self) -> impl Iterator<Item = &Job> {
         let is_starting = |offer: &&PendingOffer| offer.awaits_load() && !offer.is_query();
-        self.waiting.iter().filter(is_starting).map(PendingOffer::job)
+        self.waiting.iter().filter(is_starting).map(|offer| &**offer.job())
     }
 
     fn find_blocked_offer(&self, offer: &PendingOffer) -> Option<BlockedJob> {

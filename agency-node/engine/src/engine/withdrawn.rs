@@ -5,7 +5,7 @@
 
 use tributary_wire::session::{RefusalCode, Withdrawal};
 
-use super::{Engine, Now, Output, StoredJob, UnresumableJob};
+use super::{Engine, Now, Output, StoredJob};
 use crate::engine::admission::deferral::Deferral;
 use crate::policy::Refusal;
 
@@ -35,11 +35,6 @@ impl Engine {
 
     /// Ends a stored job whose dataset is withdrawn. The job is not loaded, because the dataset's file may be gone.
     pub fn end_withdrawn(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
-        if !stored.is_query() {
-            // List the job as unresumable, so that ending it keeps its personalised tensors like those of any finished
-            // job.
-            self.unresumable_jobs.push(UnresumableJob::new(stored, WITHDRAWN_OUTCOME.to_owned()));
-        }
         self.end_stored(now, stored, WITHDRAWN_OUTCOME)
     }
 

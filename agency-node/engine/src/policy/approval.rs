@@ -12,6 +12,9 @@ use tributary_job::{JobSpec, Operation};
 
 use super::error::PolicyError;
 
+/// The default of `approval.roster_corrupt_fraction`. A job of all agencies tolerates this fraction by default.
+pub const ROSTER_CORRUPT_FRACTION: f64 = 0.2;
+
 /// The approvals that a job needs.
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -37,9 +40,9 @@ pub struct Approval {
     #[serde(default)]
     pub project_required: bool,
     /// Fraction of the pinned roster, including this agency, whose collusion a job must tolerate to run without a data
-    /// steward's approval of that job; 0 if left out, and 0.2 in the presets. Unlike `min_corrupt_fraction`, the resulting
+    /// steward's approval of that job; 0.2 if left out. Unlike `min_corrupt_fraction`, the resulting
     /// number does not fall if the aggregator leaves agencies out of a job.
-    #[serde(default)]
+    #[serde(default = "default_roster_corrupt_fraction")]
     pub roster_corrupt_fraction: f64,
     /// Bounds within which jobs are approved automatically; no automatic approval if left out.
     #[serde(default)]
@@ -81,6 +84,10 @@ fn one() -> u32 {
     1
 }
 
+fn default_roster_corrupt_fraction() -> f64 {
+    ROSTER_CORRUPT_FRACTION
+}
+
 fn default_days() -> u32 {
     90
 }
@@ -95,7 +102,7 @@ impl Default for Approval {
             max_days: default_days(),
             max_study_days: None,
             project_required: false,
-            roster_corrupt_fraction: 0.0,
+            roster_corrupt_fraction: ROSTER_CORRUPT_FRACTION,
             auto: None,
             suspended: None,
         }

@@ -2,17 +2,20 @@
 //! sees the outcome of each.
 
 use tributary_dp::Unit;
-use tributary_job::{Job, Operation, Version};
+use tributary_job::{Job, Operation};
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 
 use super::{Policy, Refusal};
+
+/// From this value on, a policy's `min_manifest_version` requires `data.secret_split`.
+const FIRST_VERSION_WITH_SECRET_SPLIT: u32 = 15;
 
 /// A group of the policy's rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PolicyCheck {
     /// The dataset is open to jobs, and the job has a project if the policy requires one.
     Dataset,
-    /// The privacy mode and the manifest version.
+    /// The privacy mode and the secrecy of the split.
     Mode,
     /// The model family and the kinds of release.
     Computation,
@@ -83,14 +86,7 @@ impl Policy {
         if !self.modes.contains(&spec.privacy.mode) {
             return refuse(RefusalCode::PolicyMode, format!("mode {}", spec.privacy.mode.name()));
         }
-        let (version, minimum) = (job.manifest().version, self.min_manifest_version);
-        if version < minimum {
-            let text = format!(
-                "the job has manifest version {version}; the policy requires at least {minimum}"
-            );
-            return refuse(RefusalCode::PolicyMode, text);
-        }
-        if Version::shared_with(minimum).supports_secret_split()
+        if self.min_manifest_version >= Some(FIRST_VERSION_WITH_SECRET_SPLIT)
             && spec.splits_records()
             && !spec.data.secret_split
         {

@@ -1,6 +1,5 @@
 //! Errors in a policy file.
 
-use tributary_job::version::MANIFEST_VERSION;
 use tributary_settings::SettingsError;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
 
@@ -27,9 +26,6 @@ pub enum PolicyError {
         "modes: \"central\" trusts the aggregator with every contribution and exists in simulations only"
     )]
     CentralMode,
-    /// `min_manifest_version` exceeds the newest manifest version that this software supports.
-    #[error("min_manifest_version: this software supports versions up to {MANIFEST_VERSION}")]
-    UnknownManifestVersion,
     /// `min_survivors` is too small.
     #[error("min_survivors below 3 would let the aggregator unmask sums of too few agencies")]
     TooFewSurvivors,

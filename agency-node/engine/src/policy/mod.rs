@@ -19,14 +19,13 @@ use std::num::NonZeroUsize;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tributary_job::spec::PrivacyMode;
-use tributary_job::version::MANIFEST_VERSION;
 use tributary_job::{Job, Operation};
 use tributary_training::trainers::Machine;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
-use tributary_wire::reasons::released;
+use tributary_wire::reasons::stored;
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 
-pub use approval::{Approval, Automatic};
+pub use approval::{Approval, Automatic, ROSTER_CORRUPT_FRACTION};
 pub use checks::PolicyCheck;
 pub use error::{HoursError, PolicyError};
 pub use graphs::job_of_base;
@@ -50,9 +49,9 @@ pub struct Policy {
     /// `transformers`.
     #[serde(default)]
     pub transformers_model_types: Vec<String>,
-    /// Whether a trainer that runs as a separate program must be confined by both Landlock and seccomp; false if left
-    /// out, and true in the presets. Without them, the trainer could read this node's keys or reach the network.
-    #[serde(default)]
+    /// Whether a trainer that runs as a separate program must be confined by both Landlock and seccomp. Without them,
+    /// the trainer could read this node's keys or reach the network.
+    #[serde(default = "default_require_sandbox")]
     pub require_sandbox: bool,
     /// Whether the daemon downloads the pretrained model of a job once that job is approved; false if left out. It asks
     /// only the hub in its own `HF_ENDPOINT`, by default huggingface.co, and checks each file against the job's hash.
@@ -83,11 +82,10 @@ pub struct Policy {
     pub max_epsilon_per_year: f64,
     /// Maximum delta of one job.
     pub max_delta: f64,
-    /// Oldest manifest version that a job may have; 1 if left out, and 14 in the presets. Older versions give weaker
-    /// guarantees, and a dishonest aggregator could choose one even if all agencies support a newer version.
-    /// From 15, a job that holds out records must also have `data.secret_split`.
-    #[serde(default = "default_manifest_version")]
-    pub min_manifest_version: u32,
+    /// With a value of 15 or more, a job that holds out records must have `data.secret_split`. The setting has no other effect,
+    /// because a node runs only jobs of its own manifest version.
+    #[serde(default)]
+    pub min_manifest_version: Option<u32>,
     /// Minimum number of agencies in a sum that the aggregator can unmask.
     pub min_survivors: u16,
     /// Minimum number of colluding agencies that a job's noise must tolerate.
@@ -195,8 +193,8 @@ impl RosterTrust {
     }
 }
 
-fn default_manifest_version() -> u32 {
-    1
+fn default_require_sandbox() -> bool {
+    true
 }
 
 fn default_max_local_epochs() -> u32 {
@@ -249,9 +247,9 @@ impl Refusal {
         Self { code, detail: None, text: text.into() }
     }
 
-    /// Creates a refusal for a special case, with the fixed text by which older aggregators recognise that case.
+    /// Creates a refusal for a special case, with the fixed text by which a stored log identifies that case.
     pub fn with_detail(code: RefusalCode, detail: RefusalDetail) -> Self {
-        Self { code, detail: Some(detail), text: released::detail_text(detail).to_owned() }
+        Self { code, detail: Some(detail), text: stored::detail_text(detail).to_owned() }
     }
 }
 
@@ -297,9 +295,6 @@ impl Policy {
         }
         if policy.modes.contains(&PrivacyMode::Central) {
             return Err(PolicyError::CentralMode);
-        }
-        if policy.min_manifest_version > MANIFEST_VERSION {
-            return Err(PolicyError::UnknownManifestVersion);
         }
         if policy.min_survivors < 3 {
             return Err(PolicyError::TooFewSurvivors);

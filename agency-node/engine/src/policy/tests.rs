@@ -1,7 +1,7 @@
 //! Tests of policy parsing and of the jobs that each limit refuses.
 
 use tributary_job::Manifest;
-use tributary_job::WrittenJob;
+use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::query::{Column, Methods, Person, Selection};
 
 use super::*;
@@ -160,7 +160,8 @@ fn queries_must_be_allowed_and_within_policy_limits() {
     type Change = fn(&mut Policy);
     let restrictions: [(Change, &str); 4] = [
         (|p| p.operations.retain(|kind| !kind.is_query()), "operation query"),
-        (|p| p.max_cells = 11, "12 sums; the policy allows at most 11"),
+        // The query has 12 sums, and its row account 8.
+        (|p| p.max_cells = 19, "20 sums; the policy allows at most 19"),
         (|p| p.max_memory_mib = 256, "MiB of memory; the policy allows at most 256"),
         (|p| p.modes = vec![PrivacyMode::None], "mode record"),
     ];
@@ -225,24 +226,6 @@ fn person_level_query_needs_the_policy_column_and_more_memory() {
         "{}",
         memory(&person_level_job)
     );
-}
-
-/// The aggregator may not choose a manifest version below the policy's minimum, because older versions give weaker
-/// guarantees.
-#[test]
-fn an_older_manifest_than_the_policy_asks_for_is_refused() {
-    let job = crate::fixtures::Federation::new(crate::fixtures::JOB).job;
-    let policy = Policy { min_manifest_version: 2, ..crate::fixtures::policy() };
-    assert_eq!(policy.check(&job, "a"), Ok(()));
-    let older = Job::new(Manifest { version: 1, ..job.manifest().clone() }).unwrap();
-    let refusal = policy.check(&older, "a").unwrap_err();
-    assert_eq!(
-        refusal.to_string(),
-        "policy-mode: the job has manifest version 1; the policy requires at least 2"
-    );
-    let unknown = example_requiring(MANIFEST_VERSION + 1);
-    let expected_message = format!("supports versions up to {MANIFEST_VERSION}");
-    assert!(Policy::parse(&unknown).unwrap_err().to_string().contains(&expected_message));
 }
 
 /// Adam and Yogi keep a second-moment estimate for every parameter.
@@ -343,7 +326,12 @@ fn custom_networks_are_checked_against_the_allow_list() {
             .ends_with(" is not listed in the policy's `graphs`")
     );
     let zeros = || "0".repeat(64);
-    let start = tributary_job::Start { job: zeros(), state_hash: zeros(), stages: Vec::new() };
+    let start = tributary_job::Start {
+        job: zeros(),
+        state_hash: zeros(),
+        stages: Vec::new(),
+        statistics_version: None,
+    };
     let warm_started = |job: &Job| {
         Job::new(Manifest { start: Some(start.clone()), ..job.manifest().clone() }).unwrap()
     };
@@ -405,67 +393,21 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
 }
 
 #[test]
-fn a_policy_may_require_any_known_manifest_version() {
-    assert_eq!(Policy::parse(EXAMPLE).unwrap().min_manifest_version, 14);
-    for version in 1..=MANIFEST_VERSION {
-        assert_eq!(
-            Policy::parse(&example_requiring(version)).unwrap().min_manifest_version,
-            version
-        );
-    }
-}
-
-fn example_requiring(version: u32) -> String {
-    EXAMPLE.replace("min_manifest_version = 14", &format!("min_manifest_version = {version}"))
-}
-
-/// The narrowest policy of a release lists the operations and rounds that the job had in that release.
-#[test]
-fn sample_jobs_still_pass_the_narrowest_policy_of_each_release() {
-    let samples =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../simulations/scenarios");
-    let (mut paths, mut with_new_round) = (vec![samples], 0);
-    while let Some(path) = paths.pop() {
-        paths.extend(
-            std::fs::read_dir(&path).into_iter().flatten().map(|entry| entry.unwrap().path()),
-        );
-        let text = std::fs::read_to_string(&path).unwrap_or_default();
-        // Calibration is slow, and decides no operation.
-        let text = text.replace("\nepsilon = ", "\nnoise_multiplier = 1.0 # ");
-        let Ok(file) = WrittenJob::from_toml(&text) else { continue };
-        let declared = vec![10_000; file.agencies.len()];
-        let today = job(file.resolve(&declared));
-        for release in [1, 9, 12, 13, 14] {
-            let mut then = file.clone();
-            then.limit_version(tributary_job::Version::shared_with(release));
-            let then = then.resolve(&declared);
-            if tributary_job::Version::minimum_for(&then).number() > release {
-                continue;
-            }
-            let schedule = tributary_job::Schedule::from_spec(&then, false);
-            let operations: Vec<_> =
-                (0..schedule.rounds()).filter_map(|round| schedule.operation(round)).collect();
-            with_new_round += usize::from(today.plan().schedule.statistics && !schedule.statistics);
-            let model_families = vec![then.model.policy_name().to_owned()];
-            let policy = Policy {
-                operations,
-                model_families,
-                max_rounds: schedule.rounds(),
-                ..crate::fixtures::policy()
-            };
-            if then.model.family().custom_network().is_none() {
-                assert_eq!(
-                    policy.apply(PolicyCheck::Computation, &today, "a"),
-                    Ok(()),
-                    "{path:?} {release}"
-                );
-            }
-            if !file.has_omissions() || then.training.rounds == today.spec().training.rounds {
-                assert!(today.plan().rounds_to_permit() <= policy.max_rounds, "{path:?} {release}");
-            }
-        }
-    }
-    assert!(with_new_round > 0);
+fn omitted_settings_are_strict_and_stated_ones_are_kept() {
+    let read = |text: &str| {
+        let policy = Policy::parse(text).unwrap();
+        (policy.require_sandbox, policy.approval.roster_corrupt_fraction)
+    };
+    let (sandbox, fraction) = ("\nrequire_sandbox = true", "\nroster_corrupt_fraction = 0.2");
+    assert!(EXAMPLE.contains(sandbox) && EXAMPLE.contains(fraction));
+    let omitted = EXAMPLE.replace(sandbox, "").replace(fraction, "");
+    assert_eq!(read(&omitted), (true, 0.2));
+    let (without_approval, _) = omitted.split_once("\n[approval]").unwrap();
+    assert_eq!(read(without_approval), (true, 0.2));
+    let stated = EXAMPLE
+        .replace(sandbox, "\nrequire_sandbox = false")
+        .replace(fraction, "\nroster_corrupt_fraction = 0.0");
+    assert_eq!(read(&stated), (false, 0.0));
 }
 
 #[test]
@@ -473,11 +415,14 @@ fn a_minimum_of_version_15_refuses_a_public_split() {
     let mut spec =
         tributary_job::JobSpec::from_toml(&format!("{}\n[evaluation]\n", crate::fixtures::JOB))
             .unwrap();
-    for (min_manifest_version, is_secret, is_admitted) in
-        [(14, false, true), (15, false, false), (15, true, true)]
-    {
+    for (setting, is_secret, is_admitted) in [
+        ("", false, true),
+        ("min_manifest_version = 14", false, true),
+        ("min_manifest_version = 15", false, false),
+        ("min_manifest_version = 15", true, true),
+    ] {
         spec.data.secret_split = is_secret;
-        let policy = Policy { min_manifest_version, ..crate::fixtures::policy() };
+        let policy = Policy::parse(&format!("{setting}\n{EXAMPLE}")).unwrap();
         assert_eq!(policy.apply(PolicyCheck::Mode, &job(spec.clone()), "a").is_ok(), is_admitted);
     }
 }

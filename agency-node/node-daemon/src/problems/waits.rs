@@ -94,10 +94,6 @@ fn to_problem(job: &BlockedJob) -> Problem {
             "Compare the agency's fingerprint, and pin its key with `tributary node peers pin`".to_owned(),
         ),
         Obstacle::Key => (EDITED_KEY, format!("Restore the earlier statement or a backup, or {abandon}")),
-        Obstacle::ChangedTable => (
-            "changed_table",
-            "Put the earlier file back, or ask the job's submitter to cancel and continue it".to_owned(),
-        ),
         Obstacle::StoredJob => (
             "unresumable_job",
             format!("Remove that cause and restart the daemon, or {abandon}. Until then, the node accepts no training job"),

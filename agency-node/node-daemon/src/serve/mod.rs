@@ -7,7 +7,6 @@
 mod copy_wait;
 mod delivery;
 mod job_status;
-mod log_targets;
 mod node;
 
 use std::pin::Pin;
@@ -55,7 +54,7 @@ async fn run(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Result<()> 
     tributary_transport::install_provider();
     let lock = dir.lock("serve").map_err(|e| disk::explain(dir.path(), e.into()))?;
     let config = dir.config()?;
-    logs::init_with_moved_modules(config.log_json, log_targets::MOVED_MODULES);
+    logs::init(config.log_json);
     tributary_daemon::fips::check_requirement(config.require_fips)?;
     let metrics = Metrics::new(dir.path());
     let metrics = Arc::new(match &config.tls {

@@ -232,7 +232,9 @@ async fn restore_engine(
             continue;
         }
         let hash = hex::encode(stored.hash());
-        if stored.is_query() {
+        if stored.is_outdated() {
+            persist_outputs(engine.end_outdated(now, &stored), storage, now).await?;
+        } else if stored.is_query() {
             persist_outputs(engine.resume_query(now, &stored), storage, now).await?;
         } else if let Err(error) = engine.resume(&stored) {
             let unreadable = storage.model(&hash).await.err();

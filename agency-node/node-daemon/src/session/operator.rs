@@ -265,10 +265,8 @@ impl OperatorState {
             Some(Ok(policy)) => {
                 tracing::info!("the policy file has changed and applies from now on");
                 policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
-                // The hello frame states these settings, so a new one is needed.
-                if policy.max_training_jobs != engine.max_training_jobs()
-                    || policy.min_manifest_version != engine.min_manifest_version()
-                {
+                // The hello frame states this setting, so a new one is needed.
+                if policy.max_training_jobs != engine.max_training_jobs() {
                     self.retired_datasets.mark_changed();
                 }
                 engine.set_policy(policy);

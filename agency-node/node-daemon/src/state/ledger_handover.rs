@@ -13,14 +13,13 @@ use std::time::{Duration, Instant};
 
 use tributary_messages::say;
 
-use crate::state::lock::{DirLock, LockError, is_daemon, is_ledger_held};
+use crate::state::lock::{DirLock, LockError, is_daemon};
 use crate::stop::{ShutdownSignal, immediate_stop_requested, stop_requested};
 
 /// The request file in the data directory.
 const REQUEST_FILE: &str = "node.wanted";
 
-/// The request file's content if a pause is enough. Daemons of older versions release the directory regardless of the
-/// content.
+/// The request file's content if a pause is enough.
 const PAUSE: &str = "pause";
 
 /// Interval at which each side checks whether the other has finished.
@@ -35,8 +34,8 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(900);
 /// How long a command waits for the daemon to release the directory. A round or query may have to finish first.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A request is considered stale if no process takes the lock within this time. The same duration serves as the wait in
-/// `can_lend`, the delay before a command reports a busy daemon, and the retry delay after a lock error.
+/// A request is considered stale if no process takes the lock within this time. The same duration serves as the delay
+/// before a command reports a busy daemon, and the retry delay after a lock error.
 const STALE_REQUEST_AGE: Duration = Duration::from_secs(3);
 
 /// Locks the directory for a command, asking a running daemon to release it.
@@ -78,7 +77,7 @@ pub async fn lock_directory(dir: &Path, command: &str) -> Result<DirLock, LockEr
 /// As [`lock_directory`].
 pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError> {
     let has_daemon = crate::state::lock::held_by(dir)?.is_some_and(|holder| is_daemon(&holder));
-    if !has_daemon || !can_lend(dir).await? {
+    if !has_daemon {
         return lock_directory(dir, command).await;
     }
     let (request, started, mut has_warned) = (dir.join(REQUEST_FILE), Instant::now(), false);
@@ -101,20 +100,6 @@ pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError
     };
     clear_pause_request(dir);
     result
-}
-
-/// Returns whether the daemon supports lending the ledger, which it does if it holds the ledger lock. A daemon of an
-/// older software version never holds that lock. The check waits briefly, because right after another command the lock
-/// is free until the daemon polls again.
-async fn can_lend(dir: &Path) -> Result<bool, LockError> {
-    let started = Instant::now();
-    while !is_ledger_held(dir)? {
-        if started.elapsed() > STALE_REQUEST_AGE {
-            return Ok(false);
-        }
-        tokio::time::sleep(PAUSE_POLL_INTERVAL).await;
-    }
-    Ok(true)
 }
 
 /// Returns whether a command is waiting for a pause.
@@ -294,23 +279,6 @@ mod tests {
         };
         let (ledger_lock, ()) = tokio::join!(lock_ledger(dir, "dataset add"), lending);
         ledger_lock.unwrap();
-    }
-
-    #[tokio::test]
-    async fn older_daemon_without_a_ledger_lock_releases_the_directory() {
-        let dir = tempfile::tempdir().unwrap();
-        let dir = dir.path();
-        // Simulate an older daemon, which locks the directory but not the ledger.
-        let mut daemon = DirLock::take(dir, "serve").unwrap();
-        daemon.lend_ledger();
-        let releasing_directory = async {
-            requested(dir).await;
-            assert!(!is_pause_requested(dir));
-            drop(daemon);
-        };
-        let (lock, ()) = tokio::join!(lock_ledger(dir, "dataset add"), releasing_directory);
-        assert!(crate::state::lock::held_by(dir).unwrap().unwrap().contains("dataset add"));
-        drop(lock);
     }
 
     #[tokio::test]

@@ -140,17 +140,6 @@ fn lock_ledger(dir: &Path, tries: u32) -> Result<Option<Lock>, LockError> {
     Lock::acquire(&path, tries, &[]).map_err(|source| LockError::Io { path, source })
 }
 
-/// Returns whether any process holds the ledger lock. A daemon of an older software version writes without this lock
-/// and cannot lend it.
-///
-/// # Errors
-/// Fails if the lock file cannot be accessed.
-pub fn is_ledger_held(dir: &Path) -> Result<bool, LockError> {
-    let path = dir.join(LEDGER_LOCK_FILE);
-    let holder = lock::read_holder(&path).map_err(|source| LockError::Io { path, source })?;
-    Ok(holder.is_some())
-}
-
 /// Returns the description of the process that holds a data directory, if any.
 ///
 /// # Errors

@@ -30,7 +30,6 @@ pub(crate) fn schema(is_exact: bool) -> Schema {
         agencies: vec![("north".into(), 2000)],
         person_column: None,
         is_exact,
-        methods: tributary_analysis_rounds::Methods::Version14,
         is_local: false,
         seed: None,
     }
@@ -75,7 +74,7 @@ pub(crate) fn run(
         agencies: vec!["north".into()],
         records_per_person: None,
         is_exact: schema.is_exact,
-        methods: schema.methods,
+        methods: tributary_analysis_rounds::Methods::NEWEST,
     };
     // The table belongs to agency 0 and has five columns.
     let mut table = Table::new(0, 5);

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tributary_analysis_rounds::derived::{Definition, Expression, Program, Type, is_same_name};
 use tributary_drafting::columns::derived::describe_output;
 use tributary_drafting::columns::{Columns, UnknownColumn};
-use tributary_job::query::{Column, MAX_VALUES, Methods, QuerySpec};
+use tributary_job::query::{Column, MAX_VALUES, QuerySpec};
 use tributary_value::terminal::printable;
 
 use super::cards::{input_type, query_column};
@@ -119,11 +119,10 @@ impl Derivations {
         columns: &Columns,
         names: &[String],
         optional: &[String],
-        methods: Methods,
     ) -> Result<Columns> {
         let needs =
             self.needs(&[names, optional].concat(), &|name| columns.find(name).is_some())?;
-        let program = self.compile(&needs.variables, columns, methods)?;
+        let program = self.compile(&needs.variables, columns)?;
         let is_proposed = program
             .inputs
             .iter()
@@ -145,22 +144,17 @@ impl Derivations {
     }
 
     /// Adds to a query the definitions of the variables that it uses, and the columns that they read. `columns` has
-    /// only the stored columns, and `methods` are the newest that all parties support.
+    /// only the stored columns.
     ///
     /// # Errors
     /// If the query and a variable would read one column differently.
-    pub fn attach(
-        &self,
-        mut query: QuerySpec,
-        columns: &Columns,
-        methods: Methods,
-    ) -> Result<QuerySpec> {
+    pub fn attach(&self, mut query: QuerySpec, columns: &Columns) -> Result<QuerySpec> {
         let names: Vec<String> = query.sources().into_iter().map(str::to_owned).collect();
         let variables = self.needs(&names, &|name| columns.find(name).is_some())?.variables;
-        let program = self.compile(&variables, columns, methods)?;
+        let program = self.compile(&variables, columns)?;
         for name in &program.inputs {
             let input = self.find_input(name, columns)?;
-            let (name, column) = (&input.name, query_column(&input, methods));
+            let (name, column) = (&input.name, query_column(&input));
             let is_person =
                 query.person.as_ref().is_some_and(|person| is_same_name(&person.column, name));
             ensure!(
@@ -173,7 +167,7 @@ impl Derivations {
                 "{name} mixes numbers or dates with words, and the SQL and a derived variable would read it \
                  differently; use it in only one of them, or declare its words as missing on its card"
             );
-            if let Type::Number(domain) = input_type(&input, methods)
+            if let Type::Number(domain) = input_type(&input)
                 && program.uses_codes
             {
                 query.derived.codes.extend(domain.values.map(|codes| (name.clone(), codes)));
@@ -244,15 +238,10 @@ impl Derivations {
         Ok(())
     }
 
-    fn compile(
-        &self,
-        variables: &[Definition],
-        columns: &Columns,
-        methods: Methods,
-    ) -> Result<Program> {
+    fn compile(&self, variables: &[Definition], columns: &Columns) -> Result<Program> {
         let column_type = |name: &str| {
             self.find_input(name, columns)
-                .map(|input| input_type(&input, methods))
+                .map(|input| input_type(&input))
                 .map_err(|error| error.to_string())
         };
         Ok(Program::compile(variables, &column_type)?)

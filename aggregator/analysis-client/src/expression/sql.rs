@@ -44,12 +44,10 @@ impl SqlQuery {
         columns: &Columns,
         options: &Options,
     ) -> Result<(QuerySpec, Vec<String>)> {
-        let extended =
-            self.derivations.extend(columns, &self.parsed.columns(), &[], options.methods)?;
+        let extended = self.derivations.extend(columns, &self.parsed.columns(), &[])?;
         let (query, mut remarks) =
             self.parsed.compile_with_remarks(&extended.sql_schema(), options)?;
-        let query =
-            self.derivations.attach(query, columns, options.methods)?.with_methods(options.methods);
+        let query = self.derivations.attach(query, columns)?.with_current_methods();
         remarks.extend(describe_variables(&query));
         remarks.extend(query.compile_derived()?.notes.iter().map(|note| printable(note)));
         Ok((query, remarks))

@@ -38,7 +38,7 @@ pub(super) fn warnings(
         format!(
             "The fit used only some rows of each person ({limit}). All terms may be biased if the number of a \
              person's rows is related to the outcome, as with one row for each year until death. Set \
-             --records-per-person to the largest number of rows, or repeat the fit when all agencies have upgraded."
+             --records-per-person to the largest number of rows, or repeat the fit."
         )
     });
     kinds.into_iter().map(warn).chain(sampling).collect()
@@ -73,7 +73,7 @@ fn explain(bias: Bias, model: &Regression, context: &Context) -> String {
         ),
         Bias::Unchecked => "Nearly all values of a numeric column in these terms are at one bound, as with a rare \
              exposure. The methods of release 0.4.0, which this fit used, can get such a term wrong, even in its sign. \
-             Write a column of codes as C(column), or repeat the fit when all agencies have upgraded."
+             Write a column of codes as C(column), or repeat the fit."
             .to_owned(),
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn context(model: &dyn Method, schema: &Schema) -> Result<Context> {
         agencies: schema.agencies.iter().map(|(name, _)| name.clone()).collect(),
         records_per_person: None,
         is_exact: schema.is_exact,
-        methods: schema.methods,
+        methods: tributary_analysis_rounds::Methods::NEWEST,
     })
 }
 

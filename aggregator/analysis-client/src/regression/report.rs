@@ -76,7 +76,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
     let averages_rows =
         !context.is_exact && context.records_per_person > Some(1) && !model.cox.is_stratified();
     let shows_events = family == Family::Cox && !averages_rows;
-    let events = if family == Family::Cox && averages_rows && context.methods.has_rates() {
+    let events = if family == Family::Cox && averages_rows {
         "not counted, because this model averages each person's rows; `rates` counts them"
             .to_owned()
     } else {
@@ -207,7 +207,7 @@ fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) ->
         let remedy = if outcome.context.methods.has_adaptive_time_bins() {
             "Unless these times are tied, use a larger epsilon, or bounds of the time column that are closer to its values."
         } else {
-            "Repeat the fit when all agencies run release 0.5.0 or later, whose bins follow the events."
+            "Repeat the fit, because the bins now follow the events."
         };
         warnings.push(format!(
             "The hazard ratios may be biased by more than their intervals allow for, because the bins of follow-up time \
@@ -219,7 +219,7 @@ fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) ->
     {
         warnings.push(
             "This fit used the fixed time bins of release 0.4.0, which can bias hazard ratios if follow-up differs \
-             between groups or agencies. Repeat it when all agencies run release 0.5.0 or later."
+             between groups or agencies. Repeat the fit."
                 .to_owned(),
         );
     }

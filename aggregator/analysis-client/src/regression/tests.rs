@@ -27,8 +27,9 @@ pub(super) fn run(options: &[&str], rows: &[Row], noise: f64) -> Result<Report> 
 fn run_with(methods: Methods, options: &[&str], rows: &[Row], noise: f64) -> Result<Report> {
     let request: RegressArgs = parse(options)?;
     let analysis = request.compile(&schema(true))?;
-    let schema = Schema { methods, ..schema(noise == 0.0) };
-    let context = preflight::context(analysis.method(), &schema)?;
+    let schema = schema(noise == 0.0);
+    let mut context = preflight::context(analysis.method(), &schema)?;
+    context.methods = methods;
     let position =
         |name: &String| schema.columns.iter().position(|column| column.name == *name).unwrap();
     let mut table = Table::new(0, context.variables.len());
@@ -200,7 +201,7 @@ fn a_noisy_survival_model_with_the_fixed_time_bins_says_so() {
     let rows: Vec<Row> = (0..2000).map(row).collect();
     let warns = |methods| {
         let report = run_with(methods, &["Surv(time, event) ~ arm"], &rows, 1.0).unwrap();
-        report.warnings.iter().any(|warning| warning.contains("all agencies run release 0.5.0"))
+        report.warnings.iter().any(|warning| warning.contains("Repeat the fit"))
     };
     assert!(warns(Methods::Version13) && !warns(Methods::Version14));
 }

@@ -12,7 +12,7 @@ use tributary_job::query::{Accuracy, AnswerValue, Grid, Methods, QuerySpec};
 
 use super::{StoredColumn, StoredFit, Variables};
 use crate::descriptive::testing::{Random, parse};
-use crate::{AnalysisQuery, Options, RatesArgs, RegressArgs, Request, Schema, SqlQuery};
+use crate::{AnalysisQuery, Options, RatesArgs, RegressArgs, Request, SqlQuery};
 
 const CARD: &str = r#"
 columns.id.number = { min = 0, max = 6, values = [0, 1, 2, 3, 4, 5, 6] }
@@ -126,13 +126,13 @@ fn by_sql(table: &mut dyn Table, value: &str, derive: &[String]) -> Vec<Option<f
     query.answer(&sums, Accuracy::exact(grid)).unwrap().rows.iter().map(mean).collect()
 }
 
-fn compile(request: &dyn Request, derive: &str, methods: Methods) -> QuerySpec {
+fn compile(request: &dyn Request, derive: &str) -> QuerySpec {
     // `parse` appends the table's name, which becomes the value of the last option.
     let mut options: Options = parse(&["--epsilon", "none", "--derive"]).unwrap();
     options.derive = vec![derive.to_owned()];
     let question = AnalysisQuery::new(request, &options).unwrap();
     let schema = question.schema(&columns(), vec![("north".to_owned(), 7)]).unwrap().0;
-    question.compile(&columns(), &Schema { methods, ..schema }).unwrap().0
+    question.compile(&columns(), &schema).unwrap().0
 }
 
 /// Returns a column's cells as an analysis receives them.
@@ -191,7 +191,7 @@ fn every_evaluator_gives_an_expression_the_same_value() {
         // The last term keeps the expression from being constant.
         let text = generator.fill("N + coalesce(b, 0) / 8", depth);
         let derive = format!("v = {text}");
-        let query = compile(&request, &derive, Methods::Version15);
+        let query = compile(&request, &derive);
         let derived = cells(&query, "v");
 
         let mapping = Mapping::parse(&format!("[columns.m]\nexpr = \"{text}\"")).unwrap();
@@ -215,25 +215,17 @@ fn every_evaluator_gives_an_expression_the_same_value() {
 }
 
 #[test]
-fn timestamps_keep_their_time_of_day_unless_a_party_is_older_and_then_the_result_says_so() {
+fn timestamps_keep_their_time_of_day() {
     let regression: RegressArgs = parse(&["id ~ v"]).unwrap();
     let rates: RatesArgs = parse(&["Surv(came, went, k == 'x') ~ 1"]).unwrap();
-    for (methods, hours) in [(Methods::Version15, [4.0, 4.0]), (Methods::Version14, [24.0, 0.0])] {
-        let derived = compile(&regression, "v = (went - came) * 24", methods);
-        assert_eq!(cells(&derived, "v")[..2], hours.map(Some));
-        let direct = compile(&rates, "unused = a", methods);
-        let (came, went) = (cells(&direct, "came"), cells(&direct, "went"));
-        let stays = [0, 1].map(|row| Some((went[row].unwrap() - came[row].unwrap()) * 24.0));
-        assert_agree(&stays, &hours.map(Some), "rates");
-        for query in [derived, direct] {
-            assert_eq!(query.methods, methods);
-            let is_warned =
-                columns().warnings(&query).concat().contains("time of day in came, went");
-            assert_eq!(is_warned, !methods.keeps_time_of_day());
-        }
-    }
-    // Older clients can read a query that the newer methods do not change.
-    let dates = compile(&regression, "v = year(born)", Methods::Version15);
+    let derived = compile(&regression, "v = (went - came) * 24");
+    assert_eq!(cells(&derived, "v")[..2], [Some(4.0); 2]);
+    let direct = compile(&rates, "unused = a");
+    let (came, went) = (cells(&direct, "came"), cells(&direct, "went"));
+    let stays = [0, 1].map(|row| Some((went[row].unwrap() - came[row].unwrap()) * 24.0));
+    assert_agree(&stays, &[Some(4.0); 2], "rates");
+    // A query that version 15 did not change keeps its name, and so finds its stored answer.
+    let dates = compile(&regression, "v = year(born)");
     assert_eq!(dates.methods, Methods::Version14);
 }
 
@@ -241,7 +233,7 @@ fn timestamps_keep_their_time_of_day_unless_a_party_is_older_and_then_the_result
 fn a_contrast_that_needs_a_further_column_asks_for_it_and_older_fits_need_no_types() {
     let request: RegressArgs = parse(&["id ~ a + v"]).unwrap();
     let fit = |derive: &str, has_types: bool| {
-        let mut fit = stored_fit(&compile(&request, derive, Methods::Version15));
+        let mut fit = stored_fit(&compile(&request, derive));
         fit.as_object_mut().unwrap().retain(|key, _| has_types || key != "derived_from");
         StoredFit::from_json(&fit).unwrap()
     };
@@ -261,7 +253,7 @@ fn a_contrast_that_needs_a_further_column_asks_for_it_and_older_fits_need_no_typ
 fn comparing_a_derived_variable_warns_if_other_terms_of_its_source_stay_fixed() {
     let request: RegressArgs = parse(&["id ~ a + v"]).unwrap();
     let warnings = |derive: &str, contrast: &str, curve: Option<&str>| {
-        let json = stored_fit(&compile(&request, derive, Methods::Version15));
+        let json = stored_fit(&compile(&request, derive));
         let fit = StoredFit::from_json(&json).unwrap();
         fit.warn_about_partial_effects(&[contrast.to_owned()], curve).concat()
     };

@@ -39,7 +39,6 @@ fn schema() -> Schema {
         agencies: vec![("north".to_owned(), 300), ("south".to_owned(), 100)],
         person_column: None,
         is_exact: false,
-        methods: tributary_analysis_rounds::Methods::Version14,
         is_local: false,
         seed: None,
     }

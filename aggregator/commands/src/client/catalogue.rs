@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use tributary_catalogue::Study;
-use tributary_control_plane::api::released_peers::request_studies;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
@@ -16,10 +15,7 @@ use tributary_wire::control::{
 use tributary_wire::{Text, v1};
 
 use super::pinned_roster::REMEDY;
-use super::{Client, collect_stream, explain_unsupported, status_to_error};
-
-/// Describes an aggregator that predates studies, for error messages.
-const STUDIES_UNSUPPORTED: &str = "does not support studies";
+use super::{Client, collect_stream, status_to_error};
 
 impl Client {
     /// Searches the catalogue and returns the best matches first. Agencies that a pinned roster lacks are left out.
@@ -76,11 +72,7 @@ impl Client {
     ) -> anyhow::Result<(String, Vec<String>)> {
         let access_request = RequestAccess { study_toml: study_toml.to_owned() };
         let request = v1::AccessRequest::from(access_request);
-        let reply = self
-            .client
-            .request_access(request)
-            .await
-            .map_err(explain_unsupported(STUDIES_UNSUPPORTED))?;
+        let reply = self.client.request_access(request).await.map_err(status_to_error)?;
         let accepted = AccessRequested::try_from(reply.into_inner())?;
         let hash = hex::encode(accepted.study);
         let stored = self.studies().await?.into_iter().find(|study| study.hash == hash);
@@ -113,7 +105,7 @@ impl Client {
         let mut study = [0; 32];
         hex::decode_to_slice(hash, &mut study).context("invalid study hash")?;
         let reply = self.client.close_study(v1::CloseStudyRequest::from(CloseStudy { study }));
-        let reply = reply.await.map_err(explain_unsupported("cannot close studies"))?;
+        let reply = reply.await.map_err(status_to_error)?;
         // Closing a study returns the same message type as submitting one.
         let notes = AccessRequested::try_from(reply.into_inner())?.notes;
         Ok(notes.into_iter().map(Text::into_string).collect())
@@ -124,11 +116,9 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn studies(&mut self) -> anyhow::Result<Vec<StudyStatus>> {
-        let request = request_studies(Vec::new());
+        let request = request_studies(Vec::new(), &[]);
         let stream = self.client.list_studies(request).await;
-        let reports =
-            collect_stream(stream.map_err(explain_unsupported(STUDIES_UNSUPPORTED))?.into_inner())
-                .await?;
+        let reports = collect_stream(stream.map_err(status_to_error)?.into_inner()).await?;
         reports.iter().map(|report| StudyStatus::from_remote_json(&report.json)).collect()
     }
 
@@ -151,13 +141,8 @@ impl Client {
         hash: &str,
         periods: &[Period],
     ) -> anyhow::Result<Option<Spending>> {
-        let mut request = request_studies(hex::decode(hash)?);
-        request.get_mut().periods = periods.iter().map(Period::to_string).collect();
-        let stream = self
-            .client
-            .list_studies(request)
-            .await
-            .map_err(explain_unsupported(STUDIES_UNSUPPORTED))?;
+        let request = request_studies(hex::decode(hash)?, periods);
+        let stream = self.client.list_studies(request).await.map_err(status_to_error)?;
         let reports = collect_stream(stream.into_inner()).await?;
         Ok(reports.iter().find_map(|report| serde_json::from_str(&report.spending_json).ok()))
     }
@@ -168,7 +153,16 @@ impl Client {
     /// If the call fails.
     pub async fn lineage(&mut self, subject: LineageSubject) -> anyhow::Result<String> {
         let reply = self.client.show_lineage(v1::LineageRequest::from(subject)).await;
-        let reply = reply.map_err(explain_unsupported("does not support lineage"))?;
+        let reply = reply.map_err(status_to_error)?;
         Ok(reply.into_inner().json)
+    }
+}
+
+/// Asks for all studies that this software can read, and for the spending of one of them in these periods.
+fn request_studies(spending_of: Vec<u8>, periods: &[Period]) -> v1::ListStudiesRequest {
+    v1::ListStudiesRequest {
+        spending_of,
+        periods: periods.iter().map(Period::to_string).collect(),
+        capabilities: tributary_wire::Capabilities::own().names(),
     }
 }

@@ -12,8 +12,6 @@ mod jobs;
 mod local_tests;
 mod members;
 mod notifications;
-#[cfg(test)]
-mod older_software_tests;
 mod pinned_roster;
 mod portal_sign_in;
 mod projects;
@@ -190,8 +188,7 @@ fn status_to_error(status: Status) -> anyhow::Error {
         Some(error) => error.into(),
         None if status.code() == Code::Unimplemented => {
             anyhow::anyhow!(
-                "the aggregator does not support this call: {}",
-                Text::clipped(status.message())
+                "the aggregator is older than this client, and does not support this command: ask the central team to upgrade it"
             )
         }
         None => {
@@ -202,17 +199,6 @@ fn status_to_error(status: Status) -> anyhow::Error {
             let text = format!("the aggregator returned an error: {}", lines.join("\n  "));
             statuses::read_error_code(&status).error(text).into()
         }
-    }
-}
-
-/// Returns an error mapper like `status_to_error` for calls that older aggregators lack. `missing_feature` completes
-/// the sentence "the aggregator ...", for example with "does not support studies".
-fn explain_unsupported(missing_feature: &'static str) -> impl FnOnce(Status) -> anyhow::Error {
-    move |status| match status.code() {
-        Code::Unimplemented => anyhow::anyhow!(
-            "the aggregator {missing_feature}: its software is older than this client. Ask the central team for an update"
-        ),
-        _ => status_to_error(status),
     }
 }
 
@@ -227,19 +213,4 @@ pub fn read_token(file: &PathBuf) -> anyhow::Result<Zeroizing<String>> {
         std::fs::read_to_string(file).with_context(|| format!("token file {}", file.display()))?
     };
     Ok(Zeroizing::new(text))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_unimplemented_status_is_explained_as_an_older_aggregator() {
-        let error_text =
-            |status| explain_unsupported("does not support studies")(status).to_string();
-        let message =
-            error_text(Status::unimplemented("there is no such call; which side is newer?"));
-        assert!(message.contains("does not support studies: its software is older"), "{message}");
-        assert!(error_text(Status::not_found("no job toy-1")).contains("no job toy-1"));
-    }
 }

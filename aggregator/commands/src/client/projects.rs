@@ -1,12 +1,11 @@
 //! Client calls for projects.
 
-use tonic::Code;
 use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_messages::note;
 use tributary_wire::control::{ProjectChange, ProjectChanged};
 use tributary_wire::{Text, v1};
 
-use super::{Client, collect_stream, explain_unsupported, status_to_error};
+use super::{Client, collect_stream, status_to_error};
 
 impl Client {
     /// Returns the projects visible to the caller. The list is empty if the aggregator predates projects.
@@ -14,10 +13,8 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn projects(&mut self) -> anyhow::Result<Vec<ProjectStatus>> {
-        let stream = match self.client.list_projects(v1::ListProjectsRequest {}).await {
-            Err(status) if status.code() == Code::Unimplemented => return Ok(Vec::new()),
-            other => other.map_err(status_to_error)?.into_inner(),
-        };
+        let reply = self.client.list_projects(v1::ListProjectsRequest {}).await;
+        let stream = reply.map_err(status_to_error)?.into_inner();
         collect_stream(stream)
             .await?
             .iter()
@@ -50,9 +47,7 @@ impl Client {
     /// If the call fails.
     pub async fn change_project(&mut self, change: ProjectChange) -> anyhow::Result<Vec<String>> {
         let reply = self.client.change_project(v1::ChangeProjectRequest::from(change)).await;
-        let change_result = ProjectChanged::try_from(
-            reply.map_err(explain_unsupported("does not support projects"))?.into_inner(),
-        )?;
+        let change_result = ProjectChanged::try_from(reply.map_err(status_to_error)?.into_inner())?;
         Ok(change_result.notes.into_iter().map(Text::into_string).collect())
     }
 }

@@ -14,7 +14,7 @@ use tributary_model_files::release_list::Release;
 use tributary_wire::control::{FileChunk, JobName, WaiveModel};
 use tributary_wire::v1;
 
-use super::{Client, explain_unsupported, job_request, status_to_error};
+use super::{Client, job_request, status_to_error};
 
 impl Client {
     /// Downloads a job's model and model card.
@@ -66,9 +66,7 @@ impl Client {
     /// If the call fails.
     pub async fn fetch_signed_release(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
         let stream = self.client.fetch_release(job_request(job)?).await;
-        let stream = stream.map_err(explain_unsupported(
-            "does not support signed releases (`tributary model export` exports only the model)",
-        ));
+        let stream = stream.map_err(status_to_error);
         Ok(receiver(stream?.into_inner()))
     }
 
@@ -98,7 +96,7 @@ impl Client {
     /// If the call fails.
     pub async fn promote(&mut self, model: String) -> anyhow::Result<Vec<Release>> {
         let reply = self.client.promote_model(v1::ReleasesRequest { model }).await;
-        parse_releases(reply.map_err(explain_unsupported("cannot promote models"))?.get_ref())
+        parse_releases(reply.map_err(status_to_error)?.get_ref())
     }
 
     /// Recalls a release, and returns it together with those that build on it.
@@ -107,7 +105,7 @@ impl Client {
     /// If the call fails.
     pub async fn recall(&mut self, model: String, reason: String) -> anyhow::Result<Vec<Release>> {
         let reply = self.client.recall_model(v1::RecallRequest { model, reason }).await;
-        parse_releases(reply.map_err(explain_unsupported("cannot recall models"))?.get_ref())
+        parse_releases(reply.map_err(status_to_error)?.get_ref())
     }
 
     /// Records a waiver for a model that failed its job's fairness gate.
@@ -119,7 +117,7 @@ impl Client {
         let job = JobName::parse("job", job.to_owned())?;
         let request = v1::WaiveModelRequest::from(WaiveModel { job, reason });
         let reply = self.client.waive_model(request).await;
-        reply.map_err(explain_unsupported("does not support fairness evaluation"))?;
+        reply.map_err(status_to_error)?;
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use tributary_model_files::tensor_file;
 use tributary_wire::limits::MAX_FILE_CHUNK_BYTES;
 use tributary_wire::v1;
 
-use super::{Client, explain_unsupported};
+use super::{Client, status_to_error};
 
 /// How a researcher sends the tensors.
 const REMEDY: &str = "To send them to all parties, state their origin with --origin: \
@@ -78,7 +78,7 @@ impl Client {
             pieces.push(v1::JobPiece { job: None, tensors: chunk.to_vec() });
         }
         let reply = self.client.upload_job(tokio_stream::iter(pieces)).await;
-        Ok(reply.map_err(explain_unsupported("cannot receive a network's tensors"))?.into_inner())
+        Ok(reply.map_err(status_to_error)?.into_inner())
     }
 }
 

@@ -41,7 +41,7 @@ impl Continue {
             format!("job {id} was submitted by {}; ask them, or an operator", status.submitter)
         })?;
         check_not_continued(&mut client, &status).await?;
-        let mut spec = JobSpec::from_toml(&file).context("the aggregator's job file")?;
+        let mut spec = JobSpec::from_full_toml(&file).context("the aggregator's job file")?;
         if let Some(study) = &self.study {
             spec.study = Some(client.study(study).await?.hash);
         }
@@ -86,7 +86,7 @@ fn remainder(status: &JobStatus) -> anyhow::Result<Remainder> {
                 "job {id} is done; `tributary job submit --from-job {id}` trains its model further"
             )
         }
-        (_, Some(recovery)) => recovery.next_job().cloned().with_context(|| {
+        (_, Some(recovery)) => recovery.continuation.clone().with_context(|| {
             format!("{}; {}", recovery.describe_remainder(id), recovery.describe_model(id))
         }),
         _ if status.archived_at.is_some() => {
@@ -100,9 +100,7 @@ fn remainder(status: &JobStatus) -> anyhow::Result<Remainder> {
             }
             None => bail!("job {id} has no certified round: submit its job file again"),
         },
-        _ => bail!(
-            "job {id} has no model to continue: it is not a training job, or the aggregator is older than release 0.6.0"
-        ),
+        _ => bail!("job {id} has no model to continue: it is not a training job"),
     }
 }
 

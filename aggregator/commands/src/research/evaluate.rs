@@ -12,7 +12,7 @@ use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::models::predecessor::SEEN_HOLDOUT;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_drafting::{JobOptions, TuningOptions};
-use tributary_job::{Operation, Version, WrittenJob};
+use tributary_job::{Operation, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_store::JobState;
@@ -134,12 +134,7 @@ impl Evaluate {
         };
         let reports =
             Vec::from_iter(entries.iter().filter(is_participant).map(|entry| &entry.report));
-        if reports
-            .iter()
-            .all(|report| !Version::shared_with(report.manifest_version).predates_release_0_8())
-        {
-            evaluation.pair_with_first();
-        }
+        evaluation.pair_with_first();
         let files = evaluation.job_files(&frame.text, frame.delta)?;
         let pinned =
             evaluation.jobs.iter().zip(&files).map(|(job, file)| {

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 use tributary_job::WrittenJob;
+use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::period::{self, MAX_PERIODS, Period};
 use tributary_messages::note;
 use tributary_model_files::release_list::Release;
@@ -24,18 +25,17 @@ use tributary_wire::control::{
 };
 use tributary_wire::limits::MAX_NOTES;
 use tributary_wire::v1;
-use tributary_wire::{Capabilities, Capability, Text};
+use tributary_wire::{Capabilities, Text};
 use zeroize::Zeroizing;
 
 use crate::api::caller::Caller;
-use crate::api::{long_poll, released_peers};
+use crate::api::{long_poll, version};
 use crate::audit::{Actor, AuditEvent};
 use crate::data_dir::{DataDir, running};
 use crate::error::OperationError;
 use crate::identity::authorities::Authorities;
 use crate::identity::trust::Trust;
 use crate::identity::{admission, agencies, links};
-use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, cancellation, queue};
 use crate::models::tensors;
 use crate::models::transfer::file_sender::FileSender;
@@ -105,11 +105,8 @@ impl ControlService {
         parsed: SubmitJob,
         pieces: Option<tonic::Streaming<v1::JobPiece>>,
     ) -> Reply<v1::SubmitJobReply> {
-        // `open_job_toml` is the job file before defaults were chosen. An older client sends only `job_toml`, in which
-        // the defaults are already filled in.
-        let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
-        let mut spec = WrittenJob::from_toml(job_toml).map_err(malformed)?;
-        spec.limit_version(released_peers::read_client_version(&parsed));
+        version::check_client(parsed.manifest_version)?;
+        let spec = WrittenJob::from_toml(&parsed.job_toml).map_err(malformed)?;
         let from_job = parsed.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
         // Operators and local callers, for whom `required_owner` is `None`, may have any number of jobs in the queue.
@@ -140,20 +137,11 @@ impl ControlService {
             _ => queue::initial_status(&self.view(&caller), &accepted.id).await.unwrap_or_default(),
         });
         let job = JobName::parse("submitted.job", accepted.id).map_err(malformed)?;
-        // An older client does not read `default_notes`, so merge both lists into `notes`.
-        let reads_defaults = parsed.open_job_toml.is_some();
-        if !reads_defaults {
-            accepted.notes = [std::mem::take(&mut accepted.default_notes), accepted.notes].concat();
-        }
         let sent = [&accepted.default_notes, &accepted.notes].map(|all| all.iter().take(MAX_NOTES));
         let note_codes =
             sent.clone().into_iter().flatten().map(|note| Text::clipped(&note.code)).collect();
         let [default_notes, notes] = sent.map(|all| all.map(Text::clipped).collect::<Vec<_>>());
-        let default_notes = reads_defaults.then_some(default_notes);
-        let max_manifest_version = tributary_job::Version::NEWEST.number();
-        Ok(Response::new(
-            SubmissionReply { job, notes, default_notes, note_codes, max_manifest_version }.into(),
-        ))
+        Ok(Response::new(SubmissionReply { job, notes, default_notes, note_codes }.into()))
     }
 }
 
@@ -184,6 +172,10 @@ impl Control for ControlService {
     type ListStudiesStream = ReplyStream<v1::StudyReport>;
     type ListProjectsStream = ReplyStream<v1::ProjectReport>;
 
+    async fn show_version(&self, _: Request<v1::VersionRequest>) -> Reply<v1::VersionReply> {
+        Ok(Response::new(v1::VersionReply { manifest_version: MANIFEST_VERSION }))
+    }
+
     async fn submit_job(
         &self,
         request: Request<v1::SubmitJobRequest>,
@@ -208,9 +200,7 @@ impl Control for ControlService {
     ) -> Reply<Self::ListJobsStream> {
         let view = self.view(&Caller::from_request(&request)?);
         let statuses = queue::statuses(&view).await?;
-        stream_reports(&statuses.iter().map(job_report).collect::<Result<Vec<_>, _>>()?, |json| {
-            v1::JobReport { json }
-        })
+        stream_reports(&statuses, |json| v1::JobReport { json })
     }
 
     async fn job_status(&self, request: Request<v1::JobRequest>) -> Reply<v1::JobReport> {
@@ -220,7 +210,7 @@ impl Control for ControlService {
             long_poll::await_end(&self.view(&caller), id.as_str()).await?;
         }
         let status = job_status::status(&self.store, id.as_str(), caller.member()).await?;
-        Ok(Response::new(v1::JobReport { json: json(&job_report(&status)?)? }))
+        Ok(Response::new(v1::JobReport { json: json(&status)? }))
     }
 
     async fn cancel_job(&self, request: Request<v1::JobRequest>) -> Reply<v1::CancelJobReply> {
@@ -410,16 +400,8 @@ impl Control for ControlService {
         &self,
         request: Request<v1::CatalogueRequest>,
     ) -> Reply<Self::SearchCatalogueStream> {
-        let client = Capabilities::from_names(&request.get_ref().capabilities);
         let (caller, search) = parse_request(request)?;
-        let mut found = catalogue::find(&self.view(&caller), &search).await?;
-        if !client.has(Capability::Extensions) {
-            for entry in found.iter_mut().filter(|entry| entry.card.is_some()) {
-                released_peers::remove_extensions(&self.store, &mut entry.report)
-                    .await
-                    .map_err(OperationError::from)?;
-            }
-        }
+        let found = catalogue::find(&self.view(&caller), &search).await?;
         Ok(stream_items(found.into_iter().map(|entry| entry.report.into()).collect()))
     }
 
@@ -452,7 +434,7 @@ impl Control for ControlService {
         request: Request<v1::ListStudiesRequest>,
     ) -> Reply<Self::ListStudiesStream> {
         let view = self.view(&Caller::from_request(&request)?);
-        let client = released_peers::read_capabilities(&request);
+        let client = Capabilities::from_names(&request.get_ref().capabilities);
         let periods: Result<Vec<Period>, _> =
             request.get_ref().periods.iter().map(|text| text.parse()).collect();
         let periods = period::merge(&periods.map_err(crate::error::invalid)?);
@@ -556,10 +538,6 @@ fn parse_request<M, T: TryFrom<M, Error: Display>>(
 
 fn json(value: &impl Serialize) -> Result<String, Status> {
     serde_json::to_string(value).map_err(|e| Status::internal(e.to_string()))
-}
-
-fn job_report(status: &JobStatus) -> Result<serde_json::Value, Status> {
-    status.to_wire().map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Streams each item as JSON in a separate message.

@@ -1,6 +1,6 @@
 //! Lets a status call wait briefly for its job to end, so that a client learns of the end at once and with few calls.
 //!
-//! The client asks for the wait in gRPC metadata, which an older aggregator ignores: it answers immediately.
+//! The client asks for the wait in gRPC metadata.
 
 use std::time::Duration;
 

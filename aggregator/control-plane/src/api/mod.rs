@@ -4,5 +4,5 @@ pub mod caller;
 pub mod control;
 pub mod local;
 pub mod long_poll;
-pub mod released_peers;
 pub mod statuses;
+pub mod version;

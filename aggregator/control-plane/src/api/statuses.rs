@@ -1,6 +1,6 @@
 //! Sends the code of an error with its gRPC status, and reads it at the client.
 //!
-//! The code travels in the status's metadata, which older clients ignore and older aggregators do not send.
+//! The code travels in the status's metadata.
 
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};

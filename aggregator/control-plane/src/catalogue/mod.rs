@@ -27,6 +27,7 @@ use tributary_wire::control::{CatalogueEntry, CatalogueSearch};
 
 use self::limits::VisibleLimits;
 use crate::error::OperationError;
+use crate::planning::selection::{NOT_CONNECTED, OUTDATED};
 use crate::view::View;
 
 /// Limits concurrent searches, each of which reads every card, so that rounds in progress get enough processor time.
@@ -124,13 +125,26 @@ async fn entry_builder(
             signing_key: offered.signing_key,
             card: offered.card.map(|card| (card.text.into_bytes(), card.signature)),
             away: !connected.contains(&offered.agency),
-            manifest_version: version.clamp(1, MANIFEST_VERSION),
+            manifest_version: version,
             untrusted: untrusted.into_iter().filter_map(|name| name.parse().ok()).collect(),
         }))
     })
 }
 
 impl Entry {
+    /// Whether the agency must upgrade its node before it can take part in a job.
+    pub fn is_outdated(&self) -> bool {
+        self.report.manifest_version < MANIFEST_VERSION
+    }
+
+    /// Returns why the agency cannot take part in a job right now, if its node is disconnected or outdated.
+    pub fn absence(&self) -> Option<&'static str> {
+        if self.report.away {
+            return Some(NOT_CONNECTED);
+        }
+        self.is_outdated().then_some(OUTDATED)
+    }
+
     /// Verifies and parses an entry's card. The result's `card` is `None` if the card is absent or invalid.
     pub fn from_report(report: CatalogueEntry) -> Self {
         let (agency, dataset) = (report.agency.as_str(), report.dataset.as_str());

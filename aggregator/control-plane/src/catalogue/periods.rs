@@ -84,7 +84,7 @@ pub fn apply_default(spec: &mut WrittenJob, catalogue: &[Entry]) -> Option<Diagn
     if !is_divided || !spec.periods.is_empty() || spec.is_query() || spec.continuation.is_some() {
         return None;
     }
-    if spec.allows_version_16() && outline.unit() != Unit::Silo {
+    if outline.unit() != Unit::Silo {
         spec.periods = choose(&[], &spec.dataset, &spec.agencies, catalogue);
     }
     Some(match spec.periods.as_slice() {

@@ -167,8 +167,7 @@ async fn search_finds_only_offered_datasets() {
     let offer = |dataset: &str, card| Offer { dataset: dataset.into(), records: 300, card };
     let offers = [offer("flights", Some(hash)), offer("toys", None)];
     store.put_offers("nih", &offers).await.unwrap();
-    let card =
-        SignedCard { text: String::from_utf8(text).unwrap(), signature, plain_signature: None };
+    let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
     assert!(store.put_card("nih", "flights", &hash, &card).await.unwrap());
     let words = |words: &str| CatalogueSearch::Words(tributary_wire::Text::clipped(words));
     assert_eq!(

@@ -6,7 +6,7 @@ use tributary_coordinator::record::KIND_END;
 use tributary_daemon::process::ErrorCode;
 use tributary_store::{Commit, JobState, Store, StoreError};
 use tributary_transport::Member;
-use tributary_wire::reasons::EndReason;
+use tributary_wire::reasons::{EndReason, stored};
 
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
@@ -52,7 +52,7 @@ pub async fn cancel(
         );
         return Err(OperationError::Refused(problem));
     }
-    let state = Some((JobState::Failed, format!("cancelled by {who}")));
+    let state = Some((JobState::Failed, stored::cancellation_text(who)));
     let reason_code = reasons::encode(&EndReason::Cancelled);
     store.commit(&job.id, &Commit { state, reason_code, ..Commit::default() }).await?;
     tracing::info!(job = %id, %who, "job cancelled");

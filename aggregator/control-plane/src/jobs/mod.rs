@@ -5,14 +5,11 @@ pub mod cancellation;
 pub(crate) mod departure;
 pub mod job_list;
 pub mod job_names;
-pub mod older_software;
 pub mod omitted_settings;
 pub mod queue;
 pub mod reasons;
 pub mod recovery;
 pub mod resource_estimate;
-#[cfg(test)]
-mod rewording_tests;
 pub mod status;
 mod summary;
 

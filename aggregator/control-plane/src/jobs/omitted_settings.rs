@@ -43,7 +43,10 @@ pub fn choose_defaults(
         notes.push(note!("defaults_chosen", "{chosen}"));
     }
     notes.extend(
-        written.describe_ignored_settings(&spec).map(|text| warning!("setting_ignored", "{text}")),
+        written
+            .describe_ignored_settings(&spec)
+            .into_iter()
+            .map(|text| warning!("setting_ignored", "{text}")),
     );
     (spec, notes)
 }

@@ -3,9 +3,8 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tributary_wire::reasons::{EndReason, released};
 
-/// Encodes a [`WaitReason`](tributary_wire::reasons::WaitReason) or an [`EndReason`] for the column `reason_code`.
+/// Encodes a [`WaitReason`](tributary_wire::reasons::WaitReason) or an [`EndReason`](tributary_wire::reasons::EndReason) for the column `reason_code`.
 pub fn encode(reason: &impl Serialize) -> Option<String> {
     serde_json::to_string(reason).ok()
 }
@@ -13,13 +12,4 @@ pub fn encode(reason: &impl Serialize) -> Option<String> {
 /// Decodes the column `reason_code`. Returns `None` if it is empty or does not hold a reason of type `T`.
 pub fn decode<T: DeserializeOwned>(code: Option<&str>) -> Option<T> {
     serde_json::from_str(code?).ok()
-}
-
-/// Returns the end-of-job message for the signed job log. Log entries have no field for a reason code, so a
-/// cancellation keeps the legacy wording by which readers of the log recognise it.
-pub fn job_log_text(text: String, code: Option<&str>) -> String {
-    match decode(code) {
-        Some(reason @ EndReason::Cancelled) => released::end_text(&reason, &text),
-        _ => text,
-    }
 }

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use tributary_coordinator::Snapshot;
-use tributary_job::{Job, JobSpec, StartError, Version};
+use tributary_job::{Job, JobSpec, StartError};
 use tributary_store::{JobState, Store, StoreError};
 use tributary_transport::{Member, Role};
 
@@ -16,12 +16,9 @@ pub struct Recovery {
     pub trained_rounds: u32,
     /// The training rounds of the plan.
     pub planned_rounds: u32,
-    /// The job that would finish the model, if there is one and no agency is older than release 0.7.0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The job that would finish the model, if there is one.
     pub continuation: Option<Remainder>,
-    /// The job that would finish the model with older agencies or an older client, if there is one.
-    pub remainder: Option<Remainder>,
-    /// Why there is no `remainder`.
+    /// Why there is no `continuation`.
     pub obstacle: Option<String>,
 }
 
@@ -61,45 +58,19 @@ impl Recovery {
         if snapshot.completed <= planned.plan().first_round {
             return Ok(None);
         }
-        let (lost, versions) =
-            (lost_agencies(store, planned.spec()).await?, store.manifest_versions().await?);
-        let asked = planned.spec().agencies.iter().filter(|agency| !lost.contains(agency));
-        let has_older_agency = asked
-            .filter_map(|agency| versions.get(agency))
-            .any(|version| Version::shared_with(*version).predates_release_0_7());
-        let derived = tokio::task::spawn_blocking(move || {
-            Self::new(&planned, &snapshot, &lost, has_older_agency)
-        });
+        let lost = lost_agencies(store, planned.spec()).await?;
+        let derived = tokio::task::spawn_blocking(move || Self::new(&planned, &snapshot, &lost));
         Ok(derived.await.ok())
     }
 
-    fn new(job: &Job, snapshot: &Snapshot, lost: &[String], has_older_agency: bool) -> Self {
-        let has_left = |(index, name): &(u16, &String)| {
-            snapshot.excluded.contains_key(index) || lost.contains(name)
-        };
-        let left: Vec<String> = (0..)
-            .zip(&job.spec().agencies)
-            .filter(has_left)
-            .map(|(_, name)| name.clone())
-            .collect();
-        let remainder =
-            job.remainder(snapshot.completed).and_then(|spec| Remainder::new(job, spec, &left));
+    fn new(job: &Job, snapshot: &Snapshot, lost: &[String]) -> Self {
+        let continuation = choose_continuation(job, snapshot, lost);
         Self {
             trained_rounds: job.plan().schedule.training_rounds_in(snapshot.completed),
             planned_rounds: job.spec().training.rounds,
-            continuation: if has_older_agency {
-                None
-            } else {
-                choose_continuation(job, snapshot, lost)
-            },
-            obstacle: remainder.as_ref().err().map(|error| error.0.clone()),
-            remainder: remainder.ok(),
+            obstacle: continuation.as_ref().err().map(|error| error.0.clone()),
+            continuation: continuation.ok(),
         }
-    }
-
-    /// Returns the job that `tributary job continue` submits.
-    pub fn next_job(&self) -> Option<&Remainder> {
-        self.continuation.as_ref().or(self.remainder.as_ref())
     }
 
     /// Removes the job file unless `viewer` submitted `job` or is an operator. `None` is the aggregator's own machine.
@@ -109,9 +80,7 @@ impl Recovery {
             matches!(viewer, Member::Person(Role::Operator, _))
                 || job.submitter == viewer.to_string()
         });
-        for remainder in
-            self.continuation.iter_mut().chain(&mut self.remainder).filter(|_| !may_continue)
-        {
+        if let Some(remainder) = self.continuation.as_mut().filter(|_| !may_continue) {
             remainder.job_file = None;
         }
         self
@@ -127,7 +96,7 @@ impl Recovery {
 
     /// Offers the command that continues the job `id`, or explains why there is none.
     pub fn describe_remainder(&self, id: &str) -> String {
-        match self.next_job() {
+        match &self.continuation {
             Some(remainder) => {
                 format!("`tributary job continue {id}` trains {}", remainder.describe())
             }
@@ -180,7 +149,11 @@ impl Remainder {
 
 /// Returns the job that finishes a model with the least noise within the planned epsilon. If records may have changed sides,
 /// completing the plan exceeds that epsilon, and is the last resort.
-fn choose_continuation(job: &Job, snapshot: &Snapshot, lost: &[String]) -> Option<Remainder> {
+fn choose_continuation(
+    job: &Job,
+    snapshot: &Snapshot,
+    lost: &[String],
+) -> Result<Remainder, StartError> {
     let may_change_sides = job.spec().needs_unchanged_tables(job.version());
     let rest_of_plan = || {
         let failed_attempts = snapshot.spent.saturating_sub(snapshot.completed);
@@ -194,16 +167,16 @@ fn choose_continuation(job: &Job, snapshot: &Snapshot, lost: &[String]) -> Optio
         .ok()
     };
     let rest_of_epsilon = || {
-        let mut spec = job.remainder(snapshot.completed).ok()?;
+        let mut spec = job.remainder(snapshot.completed)?;
         if may_change_sides {
             spec.allow_changing_tables();
         }
-        Remainder::new(job, spec, lost).ok()
+        Remainder::new(job, spec, lost)
     };
     if may_change_sides {
-        rest_of_epsilon().or_else(rest_of_plan)
+        rest_of_epsilon().or_else(|error| rest_of_plan().ok_or(error))
     } else {
-        rest_of_plan().or_else(rest_of_epsilon)
+        rest_of_plan().map_or_else(rest_of_epsilon, Ok)
     }
 }
 
@@ -227,44 +200,38 @@ mod tests {
     use crate::fixtures::jobs::manifest;
 
     /// Returns the recovery of a job of 40 training rounds and an evaluation, which its first agency has left.
-    fn recovery(version: u32, completed: u32, has_older_agency: bool) -> Recovery {
+    fn recovery(version: u32, completed: u32) -> Recovery {
         let text = include_str!("../../../../simulations/scenarios/toy-job.toml");
         let plain = Manifest::from_canonical(&manifest(JobSpec::from_toml(text).unwrap())).unwrap();
         let mut spec = WrittenJob::from_toml(&format!("{text}\n[evaluation]\n")).unwrap();
         spec.choose_rounds(40);
-        spec.limit_version(Version::shared_with(version));
         let spec = spec.resolve(&[1000; 5]);
         let job = Job::new(Manifest { version, spec, ..plain }).unwrap();
         let snapshot = json!({
             "epoch": 1, "epoch_members": [], "completed": completed, "next_attempt": 0, "spent": completed,
             "head": tributary_ledger::Head::default(), "excluded": { "0": "its study has expired" },
         });
-        Recovery::new(&job, &serde_json::from_value(snapshot).unwrap(), &[], has_older_agency)
+        Recovery::new(&job, &serde_json::from_value(snapshot).unwrap(), &[])
     }
 
     fn next_job(recovery: &Recovery) -> (Remainder, JobSpec) {
-        let next = recovery.next_job().unwrap();
+        let next = recovery.continuation.as_ref().unwrap();
         (next.clone(), JobSpec::from_toml(next.job_file.as_ref().unwrap()).unwrap())
     }
 
     #[test]
-    fn the_plan_is_completed_at_every_agency_unless_one_is_older() {
-        let (next, spec) = next_job(&recovery(16, 21, false));
+    fn the_plan_is_completed_at_every_agency() {
+        let (next, spec) = next_job(&recovery(16, 21));
         assert_eq!((next.rounds, spec.first_round(), spec.agencies.len()), (20, 21, 5));
         assert!((1.9..=2.0).contains(&next.plan_epsilon.unwrap()));
-        let (next, spec) = next_job(&recovery(15, 21, true));
-        assert_eq!((next.rounds, spec.first_round(), spec.agencies.len()), (20, 0, 4));
-        assert!(Version::minimum_for(&spec).predates_release_0_7());
     }
 
     #[test]
     fn records_that_may_have_changed_sides_count_for_both_parts() {
-        let (next, spec) = next_job(&recovery(15, 21, false));
-        assert!(
-            next.epsilon.unwrap() < 1.0 && spec.data.refreshable && spec.continuation.is_none()
-        );
+        let (next, spec) = next_job(&recovery(15, 21));
+        assert!(next.epsilon.unwrap() < 1.0 && spec.continuation.is_none());
         // Only the evaluation is left.
-        let (next, _) = next_job(&recovery(15, 41, false));
+        let (next, _) = next_job(&recovery(15, 41));
         assert!(next.rounds == 0 && next.plan_epsilon.unwrap() > 2.2, "{next:?}");
     }
 }

@@ -11,7 +11,7 @@ use tributary_render::Section;
 use tributary_store::{Job, JobState, Topic};
 use tributary_value::calendar::format_utc;
 use tributary_wire::reasons::{
-    AgencyRefusal, EndReason, PauseReason, WaitReason, ignore_unknown, released,
+    AgencyRefusal, EndReason, PauseReason, WaitReason, ignore_unknown, stored,
 };
 
 use crate::jobs::archived::ArchiveSummary;
@@ -25,10 +25,6 @@ const SHORT_HASH_DIGITS: usize = 12;
 
 /// Maximum number of lost objects (models or sums) in the text form of a status.
 const MAX_LOST_OBJECTS_SHOWN: usize = 3;
-
-/// The text fields whose wording older clients parse, each with the field in which [`JobStatus::to_wire`] sends the
-/// current wording if it differs.
-const LEGACY_TEXT_FIELDS: [(&str, &str); 2] = [("reason", "reason_text"), ("step", "step_text")];
 
 /// A job, as `job status --json` prints it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -211,7 +207,7 @@ impl JobStatus {
         let held_since =
             progress.held_since.filter(|_| progress.is_held() && job.state == JobState::Training);
         let deferrals =
-            progress.deferrals.unwrap_or_else(|| released::parse_deferrals(&progress.step));
+            progress.deferrals.unwrap_or_else(|| stored::parse_deferrals(&progress.step));
         let pause_reason = progress.pause.filter(|_| job.state == JobState::Training);
         let stalled =
             matches!(pause_reason, Some(PauseReason::Damaged | PauseReason::StoreUnavailable));
@@ -276,12 +272,12 @@ impl JobStatus {
     fn with_reason_of_state(self) -> Self {
         let (wait_reason, end_reason) = match self.state {
             JobState::Waiting => {
-                (self.wait_reason.or_else(|| released::parse_wait(&self.reason)), None)
+                (self.wait_reason.or_else(|| stored::parse_wait(&self.reason)), None)
             }
             JobState::Training => (None, None),
             JobState::Done => (None, Some(EndReason::Completed)),
             JobState::Failed => {
-                (None, self.end_reason.or_else(|| Some(released::parse_failure(&self.reason))))
+                (None, self.end_reason.or_else(|| Some(stored::parse_failure(&self.reason))))
             }
         };
         Self { wait_reason, end_reason, ..self }
@@ -304,35 +300,6 @@ impl JobStatus {
             .chain(refusals)
     }
 
-    /// Serialises the status for clients. Older clients parse the wording of `reason` and `step`. Where those clients
-    /// would misread the current wording, those fields carry the legacy wording, and the current text is sent in
-    /// `reason_text` or `step_text`.
-    ///
-    /// # Errors
-    /// If it cannot be serialised.
-    pub fn to_wire(&self) -> Result<Value, serde_json::Error> {
-        let reason = match (&self.wait_reason, &self.end_reason) {
-            (Some(wait), _) => released::wait_text(wait, &self.dataset, &self.reason),
-            (_, Some(end)) => released::end_text(end, &self.reason),
-            (None, None) => self.reason.clone(),
-        };
-        let step = released::step_text(&self.deferrals, &self.step);
-        let mut status = serde_json::to_value(self)?;
-        if let Some(fields) = status.as_object_mut() {
-            for ((name, current_text_field), text) in
-                LEGACY_TEXT_FIELDS.into_iter().zip([reason, step].map(Value::from))
-            {
-                let current_text = fields
-                    .insert(name.to_owned(), text.clone())
-                    .filter(|current_text| *current_text != text);
-                fields.extend(
-                    current_text.map(|current_text| (current_text_field.to_owned(), current_text)),
-                );
-            }
-        }
-        Ok(status)
-    }
-
     /// Moves agencies whose nodes refuse to connect from `missing` to `sits_out`, because their absence is not a
     /// network failure.
     pub fn mark_refusing_agencies(&mut self, refusing_since: &BTreeMap<String, i64>) {
@@ -351,7 +318,6 @@ impl JobStatus {
         if self.pause_reason == Some(PauseReason::Damaged) {
             return;
         }
-        // The prefix means "stalled". Its wording is frozen, because released software matches it.
         self.step = format!("stands still: {why}; the job resumes automatically");
         self.pause_reason = Some(PauseReason::StoreUnavailable);
         self.stalled = true;
@@ -370,37 +336,23 @@ impl JobStatus {
     pub fn from_remote_json(json: &str) -> Result<Self, serde_json::Error> {
         let mut status: Value = serde_json::from_str(json)?;
         // A job file keeps its newlines, tabs and zero-width joiners and non-joiners.
-        let [file, remainder_file, continuation_file] =
-            ["/specification", "/recovery/remainder/job_file", "/recovery/continuation/job_file"]
-                .map(|path| {
-                    let text = status.pointer(path)?.as_str()?;
-                    Some(text.replace(
+        let [file, continuation_file] =
+            ["/specification", "/recovery/continuation/job_file"].map(|path| {
+                let text = status.pointer(path)?.as_str()?;
+                Some(
+                    text.replace(
                         |letter: char| letter.is_control() && !"\n\t".contains(letter),
                         " ",
-                    ))
-                });
+                    ),
+                )
+            });
         sanitize_json(&mut status);
         let mut parsed =
             Self { specification: file, ..Self::deserialize(&status)? }.with_reason_of_state();
-        if let Some(remainder) = parsed.recovery.as_mut().and_then(|kept| kept.remainder.as_mut()) {
-            remainder.job_file = remainder_file;
-        }
         if let Some(continuation) =
             parsed.recovery.as_mut().and_then(|kept| kept.continuation.as_mut())
         {
             continuation.job_file = continuation_file;
-        }
-        // An older aggregator reports deferrals and stalls only in the text of `step`.
-        if status.get("deferrals").is_none() {
-            parsed.deferrals = released::parse_deferrals(&parsed.step);
-            parsed.stalled = released::parse_stalled(&parsed.step);
-        }
-        for ((_, current_text_field), text) in
-            LEGACY_TEXT_FIELDS.into_iter().zip([&mut parsed.reason, &mut parsed.step])
-        {
-            if let Some(current_text) = status.get(current_text_field).and_then(Value::as_str) {
-                current_text.clone_into(text);
-            }
         }
         Ok(parsed)
     }
@@ -589,7 +541,7 @@ mod tests {
         };
         let cancelled = ended("cancelled by ada");
         assert_eq!(cancelled.to_line(), "toy-1  toy  cancelled");
-        assert_eq!(cancelled.to_wire().unwrap()["state"], "failed");
+        assert_eq!(serde_json::to_value(&cancelled).unwrap()["state"], "failed");
         assert_eq!(ended("no quorum").describe_state(), "failed");
     }
 

@@ -91,7 +91,8 @@ impl JobStatus {
             Some(EndReason::NotAccepted { .. } | EndReason::AgenciesLost { .. }) => {
                 ErrorCode::TooFewAgencies
             }
-            Some(EndReason::Completed | EndReason::Other) | None => ErrorCode::JobFailed,
+            Some(EndReason::Completed | EndReason::AggregatorUpgraded | EndReason::Other)
+            | None => ErrorCode::JobFailed,
         })
     }
 
@@ -150,7 +151,6 @@ impl JobStatus {
             ) => {
                 return Vec::new();
             }
-            // An older aggregator reports deferrals without a reason for the pause.
             None => return group(self.deferral_causes()),
         };
         if agencies.is_empty() {
@@ -178,7 +178,6 @@ fn deferral_cause(reason: &RefusalReason) -> Cause {
         (Some(RefusalDetail::PolicyChanged), _) => Cause::PolicyChanged,
         (Some(RefusalDetail::StudyEnded), _) => Cause::StudyEnded,
         (Some(RefusalDetail::ApprovalRevoked), _) => Cause::ApprovalRevoked,
-        (Some(RefusalDetail::TableChanged), _) => Cause::TableChanged,
         (Some(RefusalDetail::Preparing), _) => Cause::Preparing,
         (Some(RefusalDetail::BudgetReserved), _) => Cause::BudgetReserved,
         (Some(RefusalDetail::BudgetHeld), _) => Cause::BudgetHeld,

@@ -113,29 +113,17 @@ mod tests {
             let found = preview(&store, &job_on(file, listed), None, LOCAL).await.unwrap();
             assert_eq!(found.spec.base_stages, expected);
         }
-        let mut older = job_on(EXPORTED, &[]);
-        older.limit_version(tributary_job::Version::OF_RELEASE_0_5);
-        let found = preview(&store, &older, None, LOCAL).await.unwrap();
-        assert!(found.spec.base_stages.is_empty());
-        assert!(
-            tributary_messages::to_lines(&found.default_notes)
-                .concat()
-                .contains("will omit the privacy cost"),
-            "{:?}",
-            found.default_notes
-        );
     }
 
     #[tokio::test]
     async fn a_base_stays_in_its_project() {
         let (_dir, store) = store().await;
         let stages = add_exported_job(&store, Some("heart")).await;
-        let (mut older, mut evaluation) = (job_on(EXPORTED, &[]), job_on(EXPORTED, &[]).outline());
-        older.limit_version(tributary_job::Version::OF_RELEASE_0_5);
+        let (unlisted, mut evaluation) = (job_on(EXPORTED, &[]), job_on(EXPORTED, &[]).outline());
         evaluation.training.rounds = 0;
         evaluation.evaluation = Some(serde_json::from_str("{}").unwrap());
         for mut spec in
-            [job_on(EXPORTED, &stages[1..]), job_on(OTHER, &stages), older, evaluation.into()]
+            [job_on(EXPORTED, &stages[1..]), job_on(OTHER, &stages), unlisted, evaluation.into()]
         {
             let error = preview(&store, &spec, None, LOCAL).await.unwrap_err().to_string();
             assert!(error.contains("a project's model"), "{error}");

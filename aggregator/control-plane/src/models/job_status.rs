@@ -4,9 +4,9 @@ use tributary_store::{JobState, Store};
 use tributary_transport::Member;
 
 use crate::error::OperationError;
+use crate::jobs::queue;
 use crate::jobs::recovery::Recovery;
 use crate::jobs::status::{JobStatus, ListedModel};
-use crate::jobs::{older_software, queue};
 use crate::models::fairness::results_visible_to;
 use crate::models::lineage::table_versions::TableVersions;
 use crate::models::{lineage, published_sums};
@@ -30,7 +30,7 @@ pub async fn status(
         && let Some(results) = results_visible_to(store, &job, member).await?
     {
         status.fairness = serde_json::to_value(results).ok();
-        status.specification = Some(older_software::specification_as_run(&job));
+        status.specification = Some(job.specification.clone());
     }
     if !matches!(status.state, JobState::Waiting | JobState::Training)
         && let Ok(spec) = job.spec()

@@ -5,6 +5,7 @@ pub mod base;
 pub mod export;
 pub mod fairness;
 pub(crate) mod features;
+pub(crate) mod inheritance;
 pub mod job_status;
 pub mod lineage;
 pub mod predecessor;

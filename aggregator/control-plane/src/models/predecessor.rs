@@ -57,7 +57,7 @@ pub async fn check_can_continue(
         )));
     }
     check_continuation(predecessor.manifest(), spec)
-        .and_then(|()| predecessor.check_completed_by(spec))
+        .and_then(|()| predecessor.check_completed_by(spec, Version::NEWEST))
         .map_err(|e| OperationError::Refused(e.to_string()))?;
     fairness::gate::check_continuation(store, id, &predecessor, spec).await
 }
@@ -144,7 +144,6 @@ pub async fn describe_total(
     // The sampling of a very large table, and so whether a continuation stays within its plan, depends on its size.
     let largest = earlier.manifest().roster.iter().map(|entry| entry.declared_records).max();
     let declared_records = spec.continuation.and(largest).unwrap_or(declared_records);
-    let declared = vec![declared_records; spec.agencies.len()];
     let entry = |(number, agency): (u32, &String)| RosterEntry {
         agency: agency.clone(),
         signing_key: format!("{number:064x}"),
@@ -152,7 +151,7 @@ pub async fn describe_total(
     };
     let spec = spec.clone();
     let mut manifest = Manifest {
-        version: Version::newest_for(&spec, &declared, true).number(),
+        version: Version::NEWEST.number(),
         roster: (1..).zip(&spec.agencies).map(entry).collect(),
         spec,
         aggregator_key: format!("{:064x}", 0),

@@ -3,7 +3,7 @@
 
 use tributary_daemon::notifications::EventSummary;
 use tributary_ledger::Entry;
-use tributary_wire::reasons::{EndReason, released};
+use tributary_wire::reasons::{EndReason, stored};
 use tributary_wire::session::StudyAnswer;
 
 /// Returns the notification kind and text of an audit event.
@@ -18,7 +18,7 @@ pub fn describe_event(entry: &Entry) -> EventSummary {
     let (kind, text) = match entry.kind.as_str() {
         "job-waits" => ("waits", format!("job {job} waits: {reason}")),
         "job-ended" if is_complete => ("ended", format!("job {job} is done")),
-        "job-ended" if released::parse_failure(reason) == EndReason::Cancelled => {
+        "job-ended" if stored::parse_failure(reason) == EndReason::Cancelled => {
             ("cancelled", format!("job {job} was {reason}"))
         }
         "job-ended" => ("failed", format!("job {job} has failed: {reason}")),

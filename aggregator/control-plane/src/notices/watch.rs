@@ -18,7 +18,6 @@ use super::certificates;
 use crate::audit::{AWAY_PREFIX, Actor, AuditEvent};
 use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::jobs::reasons;
 use crate::jobs::status::describe_write_failure;
 use crate::unix_now;
 
@@ -78,10 +77,7 @@ impl EventWatcher {
     /// Appends to the audit log the job ends, study decisions and dataset withdrawals that it still lacks.
     pub(super) async fn log_events(&self) -> Result<(), StoreError> {
         let mut events = Vec::new();
-        for JobStateRow { id, state, reason, reason_code, .. } in
-            self.store.unlogged_job_ends().await?
-        {
-            let reason = reasons::job_log_text(reason, reason_code.as_deref());
+        for JobStateRow { id, state, reason, .. } in self.store.unlogged_job_ends().await? {
             events.push(AuditEvent::JobEnded {
                 job: id,
                 complete: state == JobState::Done,

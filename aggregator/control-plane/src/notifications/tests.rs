@@ -203,8 +203,7 @@ async fn contact_of_the_awaited_agency_is_mailed_once_without_the_jobs_name() {
     let hash = card_digest(&text).0;
     let offer = Offer { dataset: "toy".into(), records: 300, card: Some(hash) };
     store.put_offers("nih", &[offer]).await.unwrap();
-    let card =
-        SignedCard { text: String::from_utf8(text).unwrap(), signature, plain_signature: None };
+    let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
     assert!(store.put_card("nih", "toy", &hash, &card).await.unwrap());
     for (id, awaited, expected_mail_count) in [("secret-1", "va", 0), ("secret-2", "nih", 1)] {
         let agencies = vec![awaited.to_owned()];

@@ -6,7 +6,7 @@ use tributary_store::{Commit, JobState, Store};
 
 use super::driver::{self, JobSource, NextStep, QueryBackend, QueryRequest, Reuse};
 use super::tests::{DELAY, entry, five_agencies, job_status};
-use super::{DEFAULT_NOISE, Noise, PreparedQuery, QueryRefusal, WaitOutcome, guess_strangers};
+use super::{DEFAULT_NOISE, Noise, PreparedQuery, WaitOutcome};
 use crate::catalogue::Entry;
 use crate::fixtures::projects::{ADA, actor};
 use crate::jobs::status::JobStatus;
@@ -151,19 +151,6 @@ async fn agencies_that_refuse_only_a_small_sum_are_not_blamed() {
     let expected =
         "4 of the 5 required agencies are available for flights\n  ua: it refuses (budget-spent)";
     assert!(message.starts_with(expected) && message.lines().count() == 2, "{message}");
-}
-
-#[tokio::test]
-async fn agencies_without_an_earlier_answer_are_suspected_first() {
-    let (_dir, _store, _, prepared) = setup().await;
-    let refused = job_status(&prepared, &[], JobState::Failed, "aa refuses the job: policy-roster");
-    let refusal = QueryRefusal::from_status(&refused).unwrap();
-    let survivors_last = ["aa", "b6", "ua"].map(str::to_owned).into();
-    let done = JobStatus { survivors_last, ..job_status(&prepared, &[], JobState::Done, "") };
-    let guesses = guess_strangers(&prepared.connected_agencies(), &refusal, &[done]);
-    let names = guesses.iter().map(|guess| guess.iter().map(|one| one.agency.as_str()).collect());
-    let names: Vec<Vec<&str>> = names.take(4).collect();
-    assert_eq!(names, [vec!["dl"], vec!["wn"], vec!["dl", "wn"], vec!["aa"]]);
 }
 
 #[tokio::test]

@@ -15,7 +15,6 @@ mod prepared;
 mod refusals;
 mod repeated;
 mod roster;
-mod strangers;
 mod subject;
 #[cfg(test)]
 mod tests;
@@ -32,7 +31,6 @@ pub use prepared::{
     format_agency_count, person_column, protects_persons,
 };
 pub use refusals::{OUTSIDE_PROJECT, QueryRefusal};
-pub use strangers::guess_strangers;
 pub use subject::{Subject, analysis_schema};
 pub use verified_answer::{AnswerContent, VerifiedAnswer};
 pub use wait_outcome::{RECONNECT_GRACE, WaitOutcome};

@@ -13,7 +13,7 @@ use tributary_sql::{DELTA, Forecast, Options};
 
 use super::columns::merge_cards;
 use super::outliers::AcceptedBounds;
-use super::subject::{Subject, shared_methods};
+use super::subject::Subject;
 use crate::catalogue::{Entry, periods};
 use crate::planning::selection::{
     Available, MIN_AGENCIES, NOT_CONNECTED, OmittedAgency, outside_largest_group, shortage_error,
@@ -77,8 +77,8 @@ pub struct Agency {
     pub name: String,
     /// The declared number of rows.
     pub records: u64,
-    /// Whether the agency's node is currently disconnected.
-    pub is_disconnected: bool,
+    /// Why the agency cannot answer right now, if its node is disconnected or outdated.
+    pub absence: Option<&'static str>,
 }
 
 /// A compiled query with its eligible and omitted agencies.
@@ -175,15 +175,17 @@ impl PreparedQuery {
             bail!(shortage_error(&dataset, &[], &left_out));
         }
         let candidates: Vec<&Entry> = cards.iter().map(|(entry, _)| *entry).collect();
-        let untrusted = outside_largest_group(&candidates, |entry| !entry.report.away);
+        let untrusted = outside_largest_group(&candidates, |entry| entry.absence().is_none());
         cards.retain(|(entry, _)| untrusted.iter().all(|one| one.agency != entry.agency()));
         left_out.extend(untrusted.iter().cloned());
         if cards.len() < MIN_AGENCIES && !untrusted.is_empty() {
-            let (away, group): (Vec<&Entry>, Vec<&Entry>) =
-                cards.iter().map(|(entry, _)| *entry).partition(|entry| entry.report.away);
-            left_out
-                .extend(away.iter().map(|entry| OmittedAgency::new(entry.agency(), NOT_CONNECTED)));
-            let group: Vec<Available<'_>> = group.into_iter().map(Available::from).collect();
+            let mut group: Vec<Available<'_>> = Vec::new();
+            for (entry, _) in &cards {
+                match entry.absence() {
+                    Some(why) => left_out.push(OmittedAgency::new(entry.agency(), why)),
+                    None => group.push(Available::from(*entry)),
+                }
+            }
             bail!(shortage_error(&dataset, &group, &left_out));
         }
         let person_of_cards = PrivacyUnit::person_of_cards(cards.iter().map(|(_, card)| *card))
@@ -232,10 +234,8 @@ impl PreparedQuery {
             Noise::Multiplier(multiplier) => multiplier,
             Noise::CountAccuracy(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
         };
-        let (methods, older_software) = shared_methods(&cards);
-        let options = Options { noise_multiplier, person, methods, ..Options::default() };
+        let options = Options { noise_multiplier, person, ..Options::default() };
         let (query, mut remarks) = subject.compile(&columns, &cards, &options)?;
-        remarks.extend(older_software);
         remarks.extend(person_of_cards.map(|Person { column, .. }| {
             format!(
                 "these agencies protect persons, so the query uses one row of each person (by {column}); \
@@ -254,7 +254,7 @@ impl PreparedQuery {
                 None => agencies.push(Agency {
                     name: entry.report.agency.to_string(),
                     records: entry.report.declared_records,
-                    is_disconnected: entry.report.away,
+                    absence: entry.absence(),
                 }),
             }
         }

@@ -26,7 +26,7 @@ impl PreparedQuery {
                 (None, Some(entry)) => agencies.push(Agency {
                     name: name.clone(),
                     records: entry.report.declared_records,
-                    is_disconnected: entry.report.away,
+                    absence: entry.absence(),
                 }),
                 (exclusion, _) => {
                     let withdrawn_reason = || "it no longer offers this dataset".to_owned();
@@ -42,7 +42,7 @@ impl PreparedQuery {
                 && agencies.iter().any(|agency| agency.name == entry.agency())
         };
         let candidates: Vec<&Entry> = catalogue.iter().filter(is_candidate).collect();
-        let untrusted = outside_largest_group(&candidates, |entry| !entry.report.away);
+        let untrusted = outside_largest_group(&candidates, |entry| entry.absence().is_none());
         let with_limits = candidates.iter().filter(|entry| entry.report.limits.is_some());
         let without_card = |entry: &&Entry| Entry { report: entry.report.clone(), card: None };
         let mut prepared = Self {

@@ -5,7 +5,7 @@ use tributary_daemon::process::CodedError;
 use super::{PreparedQuery, WaitOutcome};
 use crate::planning::forecast::refusing_agencies;
 use crate::planning::selection::{
-    Available, MIN_AGENCIES, NOT_CONNECTED, OmissionCause, OmittedAgency, shortage_error,
+    Available, MIN_AGENCIES, OmissionCause, OmittedAgency, shortage_error,
 };
 
 impl PreparedQuery {
@@ -14,9 +14,9 @@ impl PreparedQuery {
         self.agencies.iter().map(|agency| agency.name.clone()).collect()
     }
 
-    /// Returns the names of the eligible agencies that are connected.
+    /// Returns the names of the eligible agencies that are connected and up to date.
     pub fn connected_agencies(&self) -> Vec<String> {
-        let connected = self.agencies.iter().filter(|agency| !agency.is_disconnected);
+        let connected = self.agencies.iter().filter(|agency| agency.absence.is_none());
         connected.map(|agency| agency.name.clone()).collect()
     }
 
@@ -62,11 +62,10 @@ impl PreparedQuery {
 
     /// Returns each agency that has the table but is not in `asked`, with the reason.
     pub fn omissions(&self, asked: &[String]) -> Vec<OmittedAgency> {
-        let disconnected = self.agencies.iter().filter(|agency| agency.is_disconnected);
-        let disconnected = disconnected.filter(|agency| !asked.contains(&agency.name));
-        let disconnected =
-            disconnected.map(|agency| OmittedAgency::new(&agency.name, NOT_CONNECTED));
-        self.left_out.iter().cloned().chain(disconnected).collect()
+        let unasked = self.agencies.iter().filter(|agency| !asked.contains(&agency.name));
+        let absent =
+            unasked.filter_map(|agency| Some(OmittedAgency::new(&agency.name, agency.absence?)));
+        self.left_out.iter().cloned().chain(absent).collect()
     }
 
     /// Returns one line for each of [`Self::omissions`].

@@ -3,14 +3,12 @@
 use tributary_analysis_client::{AnalysisQuery, Schema, SqlQuery};
 use tributary_catalogue::DatasetCard;
 use tributary_drafting::columns::Columns;
-use tributary_job::Version;
-use tributary_job::query::{Methods, QuerySpec};
+use tributary_job::query::QuerySpec;
 use tributary_sql::{Options, ParsedQuery};
 
 use super::columns::merge_cards;
 use super::prepared::unknown_table_error;
 use crate::catalogue::Entry;
-use crate::jobs::omitted_settings::short_list;
 
 /// A request that compiles to a typed query, given the cards of the eligible agencies.
 pub trait Subject: Sync {
@@ -85,10 +83,9 @@ impl Subject for AnalysisQuery<'_> {
         &self,
         columns: &Columns,
         cards: &[(&Entry, &DatasetCard)],
-        options: &Options,
+        _: &Options,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
         let (schema, mut notes) = self.schema(columns, declared_sizes(cards))?;
-        let schema = Schema { methods: options.methods, ..schema };
         let (query, remarks) = Self::compile(self, columns, &schema)?;
         notes.extend(remarks);
         Ok((query, notes))
@@ -117,36 +114,7 @@ pub fn analysis_schema(
         !cards.is_empty(),
         "no agency has published a card of {table}, so its columns are unknown"
     );
-    let (schema, notes) = question.schema(&merge_cards(&cards), declared_sizes(&cards))?;
-    Ok((Schema { methods: shared_methods(&cards).0, ..schema }, notes))
-}
-
-/// Returns the newest computations that these agencies support, with a remark if they have no row account. An
-/// agency that is not connected is not asked, and so holds back no other.
-pub(super) fn shared_methods(cards: &[(&Entry, &DatasetCard)]) -> (Methods, Option<String>) {
-    let reports = cards.iter().map(|(entry, _)| &entry.report);
-    let are_all_away = reports.clone().all(|report| report.away);
-    let asked = reports.filter(|report| are_all_away || !report.away);
-    if !asked
-        .clone()
-        .any(|report| Version::shared_with(report.manifest_version).predates_release_0_6())
-    {
-        return (Methods::Version15, None);
-    }
-    let older: Vec<_> = asked
-        .filter(|report| Version::shared_with(report.manifest_version).predates_release_0_5())
-        .collect();
-    let names: Vec<&str> = older.iter().map(|report| report.agency.as_str()).collect();
-    let party = match older.first() {
-        None => return (Methods::Version14, None),
-        Some(report) if report.manifest_version == 0 => "the aggregator".to_owned(),
-        Some(_) => short_list(&names),
-    };
-    let remark = format!(
-        "the software of {party} is older, so the earlier methods run, which do not report rows that are left out or \
-         changed"
-    );
-    (Methods::Version13, Some(remark))
+    question.schema(&merge_cards(&cards), declared_sizes(&cards))
 }
 
 /// Returns each agency's name and declared number of rows.

@@ -658,17 +658,15 @@ fn example_query_compiles_for_any_column_names() {
 }
 
 #[test]
-fn rows_are_accounted_for_only_if_all_connected_agencies_support_it() {
-    let prepare_with = |manifest_version, away| {
-        let mut entries = five_agencies(&format!("{DELAY}{PORT}"));
-        (entries[0].report.manifest_version, entries[0].report.away) = (manifest_version, away);
-        let prepared = prepare(BY_PORT, &entries).unwrap();
-        let version = tributary_job::Version::minimum_for(&job_for_connected(&prepared));
-        (version.number() == 14, prepared.remarks.join(" "))
-    };
-    assert_eq!([prepare_with(14, false).0, prepare_with(13, true).0], [true; 2]);
-    for (version, party) in [(13, "of ua is older"), (0, "of the aggregator is older")] {
-        let (is_accounted, remarks) = prepare_with(version, false);
-        assert!(!is_accounted && remarks.contains(party), "{remarks}");
-    }
+fn a_query_goes_without_an_outdated_agency_and_says_that_it_must_upgrade() {
+    let mut entries = five_agencies(&format!("{DELAY}{PORT}"));
+    entries[0].report.manifest_version -= 1;
+    let prepared = prepare(BY_PORT, &entries).unwrap();
+    let job = job_for_connected(&prepared);
+    assert!(job.agencies.len() == 4 && job.query.as_ref().unwrap().has_current_methods());
+    let reasons: Vec<_> = prepared.omission_reasons(&job.agencies).collect();
+    assert!(
+        matches!(&reasons[..], [one] if one.contains("ua") && one.contains("must upgrade")),
+        "{reasons:?}"
+    );
 }

@@ -49,14 +49,7 @@ const MIN_HASH_DIGITS: usize = 4;
 /// Whether a node or client can read a study. A study has only one form, because its hash identifies it. A critical
 /// extension needs the capability of the same name.
 pub fn can_read(peer: &Capabilities, study: &Study) -> bool {
-    let needs = [
-        (Capability::Studies, true),
-        (Capability::StudyColumns, !study.columns.is_empty()),
-        (Capability::Projects, study.project.is_some()),
-        (Capability::StudyBases, !study.bases.is_empty()),
-        (Capability::Extensions, !study.extensions.is_empty()),
-    ];
-    needs.into_iter().all(|(capability, is_needed)| !is_needed || peer.has(capability))
+    peer.has(Capability::Extensions)
         && study.critical.iter().all(|name| peer.names().contains(name))
 }
 

@@ -30,8 +30,7 @@ impl Fixture {
         let hash = card_digest(&text).0;
         let offer = Offer { dataset: "flights".into(), records: 300, card: Some(hash) };
         store.put_offers("nih", &[offer]).await.unwrap();
-        let card =
-            SignedCard { text: String::from_utf8(text).unwrap(), signature, plain_signature: None };
+        let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
         assert!(store.put_card("nih", "flights", &hash, &card).await.unwrap());
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
         Self { _dir: dir, store, actor }

@@ -77,7 +77,7 @@ impl Deref for StoredJob {
 /// Like [`StoredJob::topic`], from `text`, the job file that is stored in the job's row. The rest of the row is read
 /// only if that text is damaged.
 pub(crate) async fn read_topic(store: &Store, id: &str, text: &str) -> Result<Topic, StoreError> {
-    match JobSpec::from_toml(text) {
+    match JobSpec::from_full_toml(text) {
         Ok(spec) => Ok(topic(&spec)),
         Err(_) => {
             Ok(store.job(id).await?.map(|row| StoredJob::new(row).topic()).unwrap_or_default())
@@ -90,7 +90,7 @@ fn topic(spec: &JobSpec) -> Topic {
 }
 
 fn parse(row: &Job) -> Result<JobSpec, DamagedJob> {
-    JobSpec::from_toml(&row.specification).or_else(|error| {
+    JobSpec::from_full_toml(&row.specification).or_else(|error| {
         let manifest = row.manifest.as_deref().and_then(|text| tributary_job::json::parse_manifest(text).ok());
         let (job, problem) = (row.id.clone(), error.to_string());
         tracing::warn!(%job, ?problem, uses_manifest = manifest.is_some(), "a stored job file cannot be read");

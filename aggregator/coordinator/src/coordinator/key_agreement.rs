@@ -59,12 +59,8 @@ impl Coordinator {
 
     /// Returns the agencies that could take part in an attempt if they had keys.
     pub(super) fn present(&self) -> NodeSet {
-        let is_present = |m: &Member| {
-            m.accepted
-                && m.excluded.is_none()
-                && !self.needs_upgrade(m)
-                && self.ahead_reason(m).is_none()
-        };
+        let is_present =
+            |m: &Member| m.accepted && m.excluded.is_none() && self.ahead_reason(m).is_none();
         let present = (0..).map(NodeIndex).zip(&self.members).filter(|(_, m)| is_present(m));
         NodeSet::from_nodes(self.job.roster().size(), present.map(|(node, _)| node))
     }

@@ -42,9 +42,6 @@ pub(super) struct Member {
     pub(super) suspended_attempts: u8,
     /// The number of this agency's protocol violations in this job.
     pub(super) strikes: u8,
-    /// Whether the agency's software predates release 0.6.0. It then reports an extra attempt or a job log that has lost
-    /// rounds as a fault of the aggregator, and cannot send its state.
-    pub(super) is_older_release: bool,
     /// Whether the node has been invited to a key agreement in its current session.
     pub(super) was_invited: bool,
     /// How often this process has asked the node for its state.
@@ -294,8 +291,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether enough agencies remain after excluding `count` more. A job without noise needs the whole roster, even if the
-    /// thresholds of an old manifest format version allow fewer agencies.
+    /// Whether enough agencies remain after excluding `count` more. A job without noise needs the whole roster.
     pub(super) fn can_exclude(&self, count: usize) -> bool {
         let (plan, excluded) = (self.job.plan(), self.excluded().len());
         let remaining = self.members.len().saturating_sub(excluded);
@@ -504,7 +500,7 @@ impl Coordinator {
                 let node = NodeIndex(i as u16);
                 let is_available =
                     m.connected && m.accepted && (include_suspended || m.suspended_attempts == 0);
-                let is_eligible = !self.needs_upgrade(m) && self.check_eligible(node).is_ok();
+                let is_eligible = self.check_eligible(node).is_ok();
                 (is_available && is_eligible).then_some(node)
             });
             let set = NodeSet::from_nodes(roster.size(), eligible);

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_job::{AttemptKind, Job, Manifest, ModelState, SpooledState, StartError, StartModel};
+use tributary_job::{
+    AttemptKind, Job, Manifest, ModelState, RunnableJob, SpooledState, StartError, StartModel,
+};
 use tributary_ledger::{Chain, Head};
 use tributary_secagg::{
     Digest, EpochFacts, Fault, Identity, NodeIndex, NodeSet, PackedSum, ResultQc, Scratch,
@@ -18,7 +20,7 @@ use tributary_wire::session::ReportCode;
 
 use crate::attempts::AttemptPolicy;
 use crate::event::{Capacity, DurableUpdate, Effect, Event, Now, Setup, Timeouts};
-use crate::record::{KIND_END, KIND_MANIFEST};
+use crate::record::{KIND_END, KIND_MANIFEST, end_body};
 use crate::snapshot::Snapshot;
 
 mod deadlines;
@@ -48,7 +50,7 @@ pub use turns::TurnReadiness;
 
 /// Coordinates one job.
 pub struct Coordinator {
-    job: Job,
+    job: RunnableJob,
     config: ServerConfig,
     identity: Arc<Identity>,
     timeouts: Timeouts,
@@ -169,7 +171,7 @@ impl Coordinator {
     /// If the job needs a starting model and `start` is not that model, or the identity is not the manifest's
     /// aggregator.
     pub fn begin(
-        job: Job,
+        job: RunnableJob,
         start: Option<StartModel>,
         setup: Setup,
         now: Now,
@@ -184,7 +186,12 @@ impl Coordinator {
         Ok((coordinator, effects))
     }
 
-    fn new(job: Job, state: ModelState, setup: Setup, now: Now) -> Result<Self, CoordinatorError> {
+    fn new(
+        job: RunnableJob,
+        state: ModelState,
+        setup: Setup,
+        now: Now,
+    ) -> Result<Self, CoordinatorError> {
         let Setup { identity, timeouts, scratch } = setup;
         let config = ServerConfig::new(job.roster().clone(), identity.clone())?;
         let state = job.spool(state, &scratch);
@@ -226,7 +233,7 @@ impl Coordinator {
     /// # Errors
     /// If the snapshot, the model state and the certificate do not match each other or the job.
     pub fn restore(
-        job: Job,
+        job: RunnableJob,
         start: Option<StartModel>,
         setup: Setup,
         now: Now,
@@ -443,8 +450,7 @@ impl Coordinator {
         (self.hold.since, self.hold.own) = (None, None);
         let mut update = DurableUpdate::default();
         self.log_interrupted_attempt(&mut update, now);
-        let body = serde_json::json!({"complete": complete, "reason": reason,
-            "rounds": self.state.completed, "attempts": self.total_attempts});
+        let body = end_body(complete, &reason, self.state.completed, self.total_attempts);
         self.append_entry(&mut update, now, KIND_END, body);
         self.checkpoint = Some(self.chain.head().clone());
         update.finished = Some((complete, reason.clone()));

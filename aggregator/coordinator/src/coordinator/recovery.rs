@@ -71,10 +71,8 @@ impl Coordinator {
         reason: &RefusalReason,
     ) -> bool {
         let applies = self.may_be_outdated() && reason.detail == Some(RefusalDetail::AlreadyEnded);
-        let is_new = |member: &&mut Member| {
-            !member.is_older_release
-                && (!member.has_ended_job || member.postponed_refusal.is_some())
-        };
+        let is_new =
+            |member: &&mut Member| !member.has_ended_job || member.postponed_refusal.is_some();
         let Some(member) = self.member_mut(node).filter(is_new).filter(|_| applies) else {
             return false;
         };
@@ -231,9 +229,7 @@ impl Coordinator {
             return None;
         }
         let may_hold_more = |m: &Member| m.has_ended_job || self.has_later_round(m);
-        let can_be_asked = |m: &Member| {
-            m.connected && !m.is_older_release && m.state_requests < MAX_STATE_REQUESTS
-        };
+        let can_be_asked = |m: &Member| m.connected && m.state_requests < MAX_STATE_REQUESTS;
         let members = (0..).map(NodeIndex).zip(&self.members);
         let sources = members.filter(|(_, m)| can_be_asked(m) && may_hold_more(m));
         sources.max_by_key(|(_, m)| m.resume.completed).map(|(node, _)| node)
@@ -295,23 +291,18 @@ impl Coordinator {
     /// Returns a reason to halt if more than `tolerated` agencies claim to be ahead and cannot send their state.
     pub(super) fn rollback_reason_above(&self, tolerated: usize) -> Option<String> {
         let is_query = self.job.spec().is_query();
-        let ahead = self.members_where(|m| {
-            m.connected && (is_query || m.is_older_release) && self.ahead_reason(m).is_some()
-        });
+        let ahead =
+            self.members_where(|m| m.connected && is_query && self.ahead_reason(m).is_some());
         if ahead.len() <= tolerated {
             return None;
         }
         let newest = self.members.iter().filter_map(|m| m.resume.completed).max().unwrap_or(0);
-        let remedy = if is_query {
-            "cancel the query and submit it again"
-        } else {
-            "upgrade the agencies to release 0.6.0 and start the service again"
-        };
         Some(format!(
             "this aggregator's state is older than that of its agencies (they have up to {newest} certified rounds, \
              the aggregator has {}): it was restored from a backup that does not hold their newest rounds, and these \
              rounds cannot be repeated. Agencies that are ahead: {}. No round's sum was released twice. The job waits: \
-             restore the newest aggregator.db and start the service again, or, if that file is lost, {remedy}",
+             restore the newest aggregator.db and start the service again, or, if that file is lost, cancel the query and \
+             submit it again",
             self.state.completed,
             ahead.join(", ")
         ))

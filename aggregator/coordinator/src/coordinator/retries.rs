@@ -6,10 +6,9 @@
 
 use tributary_job::spec::MAX_ATTEMPTS;
 use tributary_job::{AttemptKind, OperationPlan};
-use tributary_secagg::{Abort, NodeIndex};
+use tributary_secagg::Abort;
 use tributary_wire::session::ReportCode;
 
-use super::members::Member;
 use super::{Attempt, Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now};
 use crate::record::{AbortEntry, KIND_ABORT};
@@ -46,33 +45,6 @@ pub(super) struct Retries {
 }
 
 impl Coordinator {
-    /// Records whether a connecting node has the capability `recovery`.
-    pub fn set_can_recover(&mut self, node: NodeIndex, can_recover: bool) {
-        if let Some(member) = self.members.get_mut(usize::from(node.0)) {
-            member.is_older_release = !can_recover;
-        }
-    }
-
-    /// Whether this agency's software cannot join the next attempt, because it is an extra one or follows lost rounds.
-    pub(super) fn needs_upgrade(&self, member: &Member) -> bool {
-        let is_extra = self.keeps_failing() && !self.has_spent_attempts();
-        member.is_older_release && (is_extra || self.recovery.has_lost_rounds)
-    }
-
-    /// Appends to `text` the agencies that cannot join the next attempt until they upgrade, if there are any.
-    pub(super) fn with_needed_upgrades(&self, text: String) -> String {
-        let older = self.members_where(|member| self.needs_upgrade(member));
-        if older.is_empty() {
-            return text;
-        }
-        let cause = if self.recovery.has_lost_rounds {
-            "the aggregator was restored from a backup".to_owned()
-        } else {
-            self.describe_failures()
-        };
-        format!("{text}; {cause}, and another attempt needs release 0.6.0 at {}", older.join(", "))
-    }
-
     /// Skips the attempts of the running round that nodes have joined without this aggregator's knowledge, as after a
     /// restore. A false report can cost one round, and only before this process has certified any.
     pub(super) fn skip_used_attempts(&mut self, operation: &OperationPlan) {
@@ -260,8 +232,7 @@ impl Coordinator {
             late: self.names(&attempt.late),
             gone: self.names(&attempt.left_after_grant),
             reason,
-            unpaid: (attempt.kind == AttemptKind::Empty || !attempt.upload_granted)
-                && self.job.plan().main().version.adapts_attempts(),
+            unpaid: attempt.kind == AttemptKind::Empty || !attempt.upload_granted,
         }
     }
 }

@@ -50,14 +50,6 @@ impl Coordinator {
         let is_limited = plan.privacy.is_some()
             && !plan.resends_vectors()
             && !self.attempt_policy.closes_evaluation(&operation);
-        // An analysis has no spare attempts. It ends before agencies pay for rounds that cannot lead to a result.
-        if is_limited && plan.is_analysis && self.total_attempts > round {
-            let text = format!(
-                "round {round} was interrupted when agencies may have charged privacy budget for it, and repeating the \
-                 round of an analysis needs release 0.5.0 at all its agencies"
-            );
-            return self.end(now, EndReason::Other, self.with_last_failure(&text), effects);
-        }
         if is_limited && self.total_attempts >= max_total_attempts {
             let text = format!("all {max_total_attempts} attempts of the plan are spent");
             return self.end(now, EndReason::Other, text, effects);
@@ -192,7 +184,7 @@ impl Coordinator {
                 .into();
         }
         if !self.job.plan().stops_early(self.state.outline()) {
-            return "all rounds are certified".into();
+            return crate::record::ALL_CERTIFIED.into();
         }
         let (rules, evaluations) =
             (self.job.plan().rules, self.state.outline().evaluations.as_ref());

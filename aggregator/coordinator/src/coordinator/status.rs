@@ -142,8 +142,6 @@ impl Coordinator {
         Claim {
             order: (rank.unwrap_or(FIRST_RANK), self.job.hash().0),
             agencies: self.job.spec().agencies.clone(),
-            has_begun: !is_offered,
-            accepted: self.members_where(|m| is_offered && m.accepted),
             busy: self.members_where(|m| is_offered && m.busy.is_some()),
         }
     }
@@ -156,7 +154,7 @@ impl Coordinator {
             }
             PauseReason::AgenciesBusy { .. } => "waiting for busy agencies".to_owned(),
             PauseReason::TooFewAgencies { .. } => {
-                self.with_needed_upgrades(self.with_deferrals("too few agencies are available"))
+                self.with_deferrals("too few agencies are available")
             }
             PauseReason::Held => "on hold until `tributary job resume`".to_owned(),
             PauseReason::EmptyRounds

@@ -3,9 +3,9 @@
 //!
 //! An attempt begins only with the required share of the weight, and is cancelled if it loses that share before anybody has
 //! paid. A paid attempt always finishes. Weights and offers are in the manifest, and must not depend on anything private.
-//! The driver states the requirement, because older manifests cannot. A simulation states none, and so goes on.
+//! The driver states the requirement. A simulation states none, and so goes on.
 
-use tributary_job::{AttemptKind, Job};
+use tributary_job::{AttemptKind, RunnableJob};
 use tributary_secagg::{NodeIndex, NodeSet, ServerOutput, ServerRound};
 use tributary_wire::reasons::HoldCause;
 
@@ -41,7 +41,7 @@ pub(super) struct WeightRule {
 }
 
 impl WeightRule {
-    pub(super) fn for_job(job: &Job) -> Self {
+    pub(super) fn for_job(job: &RunnableJob) -> Self {
         let (roster, training) = (&job.manifest().roster, &job.spec().training);
         Self {
             weights: roster
@@ -101,14 +101,14 @@ impl WeightRule {
 }
 
 /// Returns each target of a job that accounts for its targets, with the agencies that offer it.
-fn list_offers(job: &Job) -> Vec<(String, NodeSet)> {
+fn list_offers(job: &RunnableJob) -> Vec<(String, NodeSet)> {
     let (spec, roster) = (job.spec(), &job.manifest().roster);
     let with_agencies = |target: &String| {
         let entries = (0..).map(NodeIndex).zip(roster);
         let offering = entries.filter(|(_, entry)| spec.data.is_offered_by(target, &entry.agency));
         (target.clone(), NodeSet::from_nodes(job.roster().size(), offering.map(|(node, _)| node)))
     };
-    let targets = spec.data.label.columns().filter(|_| spec.accounts_for_targets(job.version()));
+    let targets = spec.data.label.columns().filter(|_| job.accounts_for_targets());
     targets.map(with_agencies).collect()
 }
 

@@ -17,14 +17,14 @@ use tributary_coordinator::{
 };
 use tributary_job::manifest::{MANIFEST_VERSION, RosterEntry};
 use tributary_job::{
-    AttemptKind, AttemptPlan, Job, JobSpec, Manifest, ModelState, Predecessor, Start, StartModel,
-    Summands,
+    AttemptKind, AttemptPlan, Job, JobSpec, Manifest, ModelState, Predecessor, RunnableJob, Start,
+    StartModel, Summands,
 };
 use tributary_secagg::{
     Digest, Identity, Limits, NodeConfig, NodeEpoch, NodeEpochHello, NodeEpochKem, NodeEpochPeers,
     NodeIndex, NodeMessage, NodeOutput, NodeRound, ResultQc, RoundView, ServerMessage,
 };
-use tributary_wire::reasons::released::parse_refusal;
+use tributary_wire::reasons::stored::parse_refusal;
 use tributary_wire::session::{HeldState, StateChunk, UsedNumbers};
 
 pub const TIMEOUTS: Timeouts =
@@ -49,7 +49,8 @@ rounds = 3
 learning_rate = 0.5
 
 [privacy]
-mode = "none"
+mode = "record"
+noise_multiplier = 4.0
 delta = 1e-6
 clip_norm = 1.0
 sampling_rate = 0.1
@@ -58,6 +59,9 @@ sampling_rate = 0.1
 min_survivors = 4
 spare_attempts = 3
 "#;
+
+/// Settings under which every attempt tolerates dropouts, and a round whose charged attempt fails is repeated.
+const TOLERANT: &str = "always_allow_dropouts = true\nreserve_spare_attempts = true\n";
 
 const QUERY_JOB: &str = r#"
 name = "query-toy"
@@ -72,6 +76,7 @@ delta = 1e-6
 [query]
 columns = {}
 tables = [{ rows = true }]
+methods = "version14"
 noise_multiplier = 20.0
 answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
 
@@ -120,7 +125,7 @@ pub struct Node {
 pub struct Federation {
     pub coordinator: Coordinator,
     pub identity: Arc<Identity>,
-    pub job: Job,
+    pub job: RunnableJob,
     pub nodes: Vec<Node>,
     pub durable_updates: Vec<DurableUpdate>,
     /// Set when the job has ended: whether it completed, and the reason.
@@ -141,85 +146,79 @@ pub struct Federation {
 }
 
 impl Federation {
+    /// Creates a federation whose private job has the [`TOLERANT`] settings.
     pub fn new() -> Self {
         Self::with_hidden("[]")
     }
 
-    /// Creates a federation whose model has these hidden layer widths.
+    /// As [`Self::new`], for a model with these hidden layer widths.
     pub fn with_hidden(hidden: &str) -> Self {
-        Self::from_job_file(&JOB.replace("hidden = []", &format!("hidden = {hidden}")))
+        let job = JOB.replace("hidden = []", &format!("hidden = {hidden}"));
+        Self::from_job_file(&format!("{job}{TOLERANT}"))
     }
 
-    /// Creates a federation with `lines` appended to the job file.
+    /// As [`Self::new`], with `lines` appended to the job file.
     pub fn with_lines(lines: &str) -> Self {
-        Self::from_job_file(&format!("{JOB}{lines}"))
+        Self::from_job_file(&format!("{JOB}{TOLERANT}{lines}"))
     }
 
-    /// Creates a federation whose job has the newest manifest version.
-    pub fn with_newest_version() -> Self {
-        Self::with_version(JOB, MANIFEST_VERSION)
+    /// Creates a federation whose job has no differential privacy, and so needs all agencies.
+    pub fn without_noise() -> Self {
+        Self::from_job_file(&job_without_noise())
     }
 
-    /// Creates a federation whose job has differential privacy and `rounds` training rounds, with `lines` appended to
-    /// the job file.
+    /// Creates a federation whose private job has the default kinds of attempt and `rounds` training rounds, with `lines`
+    /// appended to the job file.
     pub fn with_noise(rounds: u32, lines: &str) -> Self {
-        Self::with_noise_at(MANIFEST_VERSION, rounds, lines)
-    }
-
-    /// As [`Self::with_noise`], under this manifest version.
-    pub fn with_noise_at(version: u32, rounds: u32, lines: &str) -> Self {
-        let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
-        let job = job.replace("rounds = 3", &format!("rounds = {rounds}"));
-        Self::with_version(&format!("{job}{lines}"), version)
+        let job = JOB.replace("rounds = 3", &format!("rounds = {rounds}"));
+        Self::from_job_file(&format!("{job}{lines}"))
     }
 
     /// Creates a federation that runs a query job.
     pub fn for_query() -> Self {
-        Self::with_version(QUERY_JOB, MANIFEST_VERSION)
+        Self::from_job_file(QUERY_JOB)
     }
 
-    /// Creates a federation that runs an analysis with the methods of this manifest version.
-    pub fn for_analysis(version: u32) -> Self {
+    /// Creates a federation that runs an analysis.
+    pub fn for_analysis() -> Self {
         let (job, _) = QUERY_JOB.split_once("[query]").unwrap();
-        let query = format!(
-            "[query]\ntables = []\nanswer = {{ columns = [] }}\nmethods = \"version{version}\"\nnoise_multiplier = 20.0\n\
-             analysis = {{ marginals = {{ columns = [{{ name = \"x\" }}, {{ name = \"y\" }}] }} }}\n\
-             [query.columns]\nx = {{ number = {{ min = 0.0, max = 9.0 }} }}\n\
-             y = {{ text = {{ values = [\"0\", \"1\"] }} }}\n"
-        );
-        Self::with_version(&format!("{job}{query}"), version)
+        let query = r#"[query]
+tables = []
+answer = { columns = [] }
+methods = "version14"
+noise_multiplier = 20.0
+analysis = { marginals = { columns = [{ name = "x" }, { name = "y" }] } }
+
+[query.columns]
+x = { number = { min = 0.0, max = 9.0 } }
+y = { text = { values = ["0", "1"] } }
+"#;
+        Self::from_job_file(&format!("{job}{query}"))
     }
 
-    // Use manifest version 1, because most tests need dropouts, and in later versions a job without noise waits for
-    // all agencies.
     fn from_job_file(job: &str) -> Self {
-        Self::with_version(job, 1)
-    }
-
-    fn with_version(job: &str, version: u32) -> Self {
-        Self::create(job, version, None)
+        Self::create(job, None)
     }
 
     /// Creates a job, with a new training seed and new signing keys, that continues the current model of `from`.
     pub fn continuing(from: &Self) -> Self {
-        let job = JOB.replace("rounds = 3", "rounds = 3\nseed = 9");
-        Self::create(&job, MANIFEST_VERSION, Some(from))
+        let job = job_without_noise().replace("rounds = 3", "rounds = 3\nseed = 9");
+        Self::create(&job, Some(from))
     }
 
     /// Returns a federation whose job completes the plan of the job of `from`.
     pub fn completing(from: &Self) -> Self {
         let spec = from.job.continuation(from.coordinator.state().completed).unwrap();
-        Self::create(&spec.to_full_toml().unwrap(), MANIFEST_VERSION, Some(from))
+        Self::create(&spec.to_full_toml().unwrap(), Some(from))
     }
 
-    fn create(job: &str, version: u32, from: Option<&Self>) -> Self {
-        Self::create_with_records(job, version, from, &[100; 5])
+    fn create(job: &str, from: Option<&Self>) -> Self {
+        Self::create_with_records(job, from, &[100; 5])
     }
 
     /// Creates a private job with 12 training rounds and an evaluation, whose five or six agencies declare these counts.
     pub fn with_records(declared: &[u64]) -> Self {
-        let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
-        let job = job.replace("rounds = 3", "rounds = 12") + "[evaluation]\n";
+        let job = JOB.replace("rounds = 3", "rounds = 12") + "[evaluation]\n";
         let job = match declared.len() {
             // Four of the six must suffice, as four of five do.
             6 => job.replace("\"e\"]", "\"e\", \"f\"]").replace(
@@ -228,21 +227,20 @@ impl Federation {
             ),
             _ => job,
         };
-        Self::create_with_records(&job, MANIFEST_VERSION, None, declared)
+        Self::create_with_records(&job, None, declared)
     }
 
     /// Returns a job of five equal agencies with two targets, of which only `a` offers `part`.
-    pub fn with_targets(version: u32) -> Self {
+    pub fn with_targets() -> Self {
         let targets = r#"label.targets = [{ column = "y", positive = "1" }, { column = "part", positive = "1" }]
 absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
         let job = JOB
             .replace(r#"label = { column = "y", positive = "1", negative = "0" }"#, targets)
-            .replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0")
             .replace("rounds = 3", "rounds = 12");
-        Self::create_with_records(&job, version, None, &[1000; 5])
+        Self::create_with_records(&job, None, &[1000; 5])
     }
 
-    fn create_with_records(job: &str, version: u32, from: Option<&Self>, declared: &[u64]) -> Self {
+    fn create_with_records(job: &str, from: Option<&Self>, declared: &[u64]) -> Self {
         let identity = Arc::new(Identity::generate().unwrap());
         let keys: Vec<_> =
             declared.iter().map(|_| Arc::new(Identity::generate().unwrap())).collect();
@@ -263,7 +261,7 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
             )
         });
         let manifest = Manifest {
-            version,
+            version: MANIFEST_VERSION,
             roster: roster.collect(),
             spec,
             aggregator_key: identity.verifying_key().to_string(),
@@ -273,7 +271,7 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
         let start = certified
             .as_ref()
             .map(|(old, qc, _)| Start::from_certificate(old, qc, &manifest).unwrap());
-        let job = Job::new(Manifest { start, ..manifest }).unwrap();
+        let job = RunnableJob::new(Job::new(Manifest { start, ..manifest }).unwrap()).unwrap();
         let start = certified.map(|(old, qc, state)| {
             let origin = Predecessor::verify(job.manifest(), old.text().as_bytes(), &qc).unwrap();
             origin.model(&state.encode()).unwrap()
@@ -564,6 +562,10 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
             }
         }
     }
+}
+
+fn job_without_noise() -> String {
+    JOB.replace("mode = \"record\"\nnoise_multiplier = 4.0", "mode = \"none\"")
 }
 
 fn setup(identity: &Arc<Identity>) -> Setup {

@@ -8,7 +8,7 @@ use tributary_job::query::QuerySpec;
 use tributary_value::terminal::printable;
 
 use super::Columns;
-use super::column_type::{ColumnType, has_time_of_day, list_numbers, list_values};
+use super::column_type::{ColumnType, list_numbers, list_values};
 use super::merged::{Description, Levels, MergedColumn};
 
 /// Maximum number of agencies, values or variants in one list of a warning.
@@ -90,22 +90,7 @@ impl Columns {
             _ => true,
         };
         let disagreements = self.disagreements(query.sources()).into_iter();
-        let texts = disagreements.filter(affects_answer).map(|disagreement| disagreement.text);
-        texts.chain(self.warn_about_whole_days(query)).collect()
-    }
-
-    /// Returns a warning if older methods drop the time of day from timestamps. Synthetic dates never have one.
-    fn warn_about_whole_days(&self, query: &QuerySpec) -> Option<String> {
-        let mut names = query.computed_columns();
-        names.retain(|name| self.find(name).is_some_and(|column| has_time_of_day(column.card())));
-        let is_synthetic = matches!(query.analysis, Some(Analysis::Marginals(_)));
-        (!names.is_empty() && !query.methods.keeps_time_of_day() && !is_synthetic).then(|| {
-            printable(&format!(
-                "The time of day in {} is ignored, so durations are whole days. It is kept once the aggregator and all \
-                 agencies in the result run release 0.6.0.",
-                names.join(", ")
-            ))
-        })
+        disagreements.filter(affects_answer).map(|disagreement| disagreement.text).collect()
     }
 
     fn compare_persons(&self) -> Option<Disagreement> {

@@ -67,7 +67,7 @@ impl MergedColumn {
             return Err(reason);
         }
         if self.card.codes.is_some() {
-            // The card of an older node cannot say that a column holds lists.
+            // A card without a type does not contradict the lists.
             let has_other_type =
                 |own: &&Description| own.card.codes.is_none() && own.card.has_type();
             return self.descriptions.iter().find(has_other_type).map_or(Ok(&self.card), |own| {

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use tributary_catalogue::ColumnCard;
-use tributary_job::query::{MAX_VALUES, Methods, TimePart, TimeUnit};
+use tributary_job::query::{MAX_VALUES, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_sql::Kind;
 
@@ -27,8 +27,6 @@ pub struct Schema {
     pub is_local: bool,
     /// The `--seed` of a run on local files.
     pub seed: Option<u64>,
-    /// The newest computations that all agencies support.
-    pub methods: Methods,
 }
 
 /// One usable column.

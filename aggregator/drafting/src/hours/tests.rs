@@ -7,7 +7,6 @@ const DECLARED: [u64; 3] = [1_000_000, 500_000, 500_000];
 const TABLE: &str = r#"
 name = "visits"
 description = "Predicts who comes back"
-defaults = 2
 agencies = ["a", "b", "c"]
 dataset = "visits"
 [model]

@@ -293,7 +293,7 @@ impl ClassifierDraft {
             .take(200)
             .collect();
         format!(
-            "# {origin}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{defaults}\n\n\
+            "# {origin}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n\n\
              [model]\nbase = {}\n{model}lora = {{ layers = 0 }}     # the number of blocks with adapters; 0 trains only the head\n\n\
              {}\n[data]\n{}\n{}",
             quoted(&format!("Predicts {label} with a pretrained encoder")),
@@ -302,7 +302,6 @@ impl ClassifierDraft {
             privacy_section(&self.settings, self.person.is_some()),
             data.join("\n"),
             left_out_comment(&self.left_out),
-            defaults = tributary_job::JobSpec::NEWEST_DEFAULTS,
             dataset = quoted(dataset),
         )
     }

@@ -163,12 +163,11 @@ impl NetworkDraft {
             self.features.iter().map(|feature| format!("  {},\n", feature_to_toml(feature))),
         );
         let text = format!(
-            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{defaults}\n\n{model}\n{}\n[data]\n{data}]\n",
+            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n\n{model}\n{}\n[data]\n{data}]\n",
             settings.origin,
             quoted(&description.take(200).collect::<String>()),
             Value::from(settings.agencies.clone()),
             privacy_section(settings, self.person.is_some()),
-            defaults = JobSpec::NEWEST_DEFAULTS,
             dataset = quoted(&settings.dataset),
         );
         JobSpec::from_toml(&text).map(|_| text)

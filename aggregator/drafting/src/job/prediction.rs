@@ -199,7 +199,7 @@ impl Draft {
             .collect();
         line(format!("description = {}", quoted(&format!("Predicts {target_name}"))));
         line(format!("agencies = {}", list_to_toml(&self.settings.agencies)));
-        line(format!("dataset = {}\n{}\n", quoted(dataset), JobSpec::NEWEST_DEFAULTS));
+        line(format!("dataset = {}\n", quoted(dataset)));
         line("# Rounds, learning rate, clip norm and other hyperparameters are derived from the model, epsilon and record count.".into());
         line(format!("[model]\n{}\n", self.model_section()));
         line(privacy_section(&self.settings, self.person.is_some()));
@@ -226,14 +226,11 @@ impl Draft {
         out + &left_out_comment(&self.left_out)
     }
 
-    /// Whether the draft enables early stopping, without which non-private trees overfit. Time-to-event targets are
-    /// excluded, because only nodes of release 0.7.0 evaluate them.
+    /// Whether the draft enables early stopping, without which non-private trees overfit.
     fn stops_early(&self) -> bool {
         let is_non_private_trees =
             self.settings.epsilon.is_none() && self.settings.family == FAMILIES[0];
-        is_non_private_trees
-            && self.settings.records >= MIN_RECORDS_FOR_STOPPING
-            && !matches!(self.target, Target::Event { .. })
+        is_non_private_trees && self.settings.records >= MIN_RECORDS_FOR_STOPPING
     }
 
     /// Whether the family `mlp` starts without hidden layers, which suits many inputs or outputs.

@@ -188,12 +188,11 @@ impl StageDraft {
         let context = self.context.map(|tokens| format!("text.context = {tokens}\n"));
         format!(
             "# {origin}\nname = {dataset}\ndescription = \"Trains an earlier model further\"\nagencies = {}\n\
-             dataset = {dataset}\n{defaults}\n\n[model]\nbase = {}\n\n{}\n[data]\n# The label, features and texts are those of the base.\n{}",
+             dataset = {dataset}\n\n[model]\nbase = {}\n\n{}\n[data]\n# The label, features and texts are those of the base.\n{}",
             list_to_toml(agencies),
             quoted(&self.base),
             privacy_section(&self.settings, self.person.is_some()),
             person.chain(context).collect::<String>(),
-            defaults = tributary_job::JobSpec::NEWEST_DEFAULTS,
             dataset = quoted(dataset),
         )
     }

@@ -151,7 +151,7 @@ impl TuningDraft {
         let passes = "# How often each text is read. Fewer passes are faster, but leave more noise in the model.\n\
                       passes = \"auto\"\n";
         format!(
-            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{defaults}\n{passes}\n{data}\
+            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{passes}\n{data}\
              [data.text]\n{texts}\n\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n{evaluation}{}",
             self.settings.origin,
             quoted(&format!(
@@ -162,7 +162,6 @@ impl TuningDraft {
             Value::from(self.settings.agencies.clone()),
             quoted(&self.base),
             left_out_comment(&self.left_out),
-            defaults = tributary_job::JobSpec::NEWEST_DEFAULTS,
             dataset = quoted(&self.settings.dataset),
         )
     }

@@ -36,8 +36,7 @@ pub(super) async fn offer(store: &Store, agency: &str, card: (Vec<u8>, [u8; 64])
     let hash = card_digest(&text).0;
     let offer = Offer { dataset: "flights".into(), records: 300, card: Some(hash) };
     store.put_offers(agency, &[offer]).await.unwrap();
-    let card =
-        SignedCard { text: String::from_utf8(text).unwrap(), signature, plain_signature: None };
+    let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
     assert!(store.put_card(agency, "flights", &hash, &card).await.unwrap());
 }
 
@@ -101,7 +100,7 @@ pub(super) async fn store_answer_for_sql(
     };
     let roster = spec.agencies.iter().zip(&members).map(entry).collect();
     let aggregator_key = aggregator.verifying_key().to_string();
-    let version = tributary_job::Version::minimum_for(&spec).number();
+    let version = tributary_job::manifest::MANIFEST_VERSION;
     let manifest =
         Manifest { version, spec, roster, aggregator_key, nonce: id.clone(), start: None };
     let job = Planned::new(manifest).unwrap();

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 
 use tributary_catalogue::{MAX_CARD_BYTES, card_digest};
 use tributary_control_plane::catalogue;
-use tributary_job::extensions::plain_form;
 use tributary_secagg::VerifyingKey;
 use tributary_store::{Offer, SignedCard, StoreError};
 use tributary_wire::session::{Card, Hello, ToNode};
@@ -94,7 +93,7 @@ impl Hub {
     }
 
     async fn verify_and_store_card(&self, agency: &str, card: Card) -> anyhow::Result<String> {
-        let Card { dataset, card, signature, plain_signature } = card;
+        let Card { dataset, card, signature } = card;
         let agencies = self.store.agencies().await?;
         let enrolled = agencies.iter().find(|enrolled| enrolled.name == agency);
         let Some(enrolled) = enrolled else { anyhow::bail!("the agency is not enrolled") };
@@ -103,10 +102,7 @@ impl Hub {
         catalogue::verify_card(agency_and_dataset, &key, &card, &signature)
             .map_err(anyhow::Error::msg)?;
         let hash = card_digest(&card).0;
-        let card = SignedCard { text: String::from_utf8(card)?, signature, plain_signature };
-        let plain_hash = card_digest(plain_form(&card.text).as_bytes()).0;
-        let is_signed = key.verify(&plain_hash, &plain_signature.unwrap_or(signature)).is_ok();
-        anyhow::ensure!(is_signed, "the card's plain form is not signed with the agency's key");
+        let card = SignedCard { text: String::from_utf8(card)?, signature };
         let is_stored = self.store.put_card(agency, dataset.as_str(), &hash, &card).await?;
         anyhow::ensure!(
             is_stored,
@@ -120,7 +116,7 @@ fn offers(hello: &Hello) -> Vec<Offer> {
     let offer = |dataset: &tributary_wire::session::Dataset| Offer {
         dataset: dataset.name.to_string(),
         records: dataset.declared_records,
-        card: dataset.extended_card.or(dataset.card),
+        card: dataset.card,
     };
     hello.datasets.iter().map(offer).collect()
 }
@@ -153,10 +149,9 @@ mod tests {
         let hello = Hello {
             protocol_version: PROTOCOL_VERSION,
             software_version: Text::clipped("test"),
-            datasets: vec![Dataset { name, declared_records: 300, card, extended_card: None }],
+            datasets: vec![Dataset { name, declared_records: 300, card }],
             resume: None,
             manifest_version: 12,
-            min_manifest_version: 0,
             process: None,
             waiting_jobs: Vec::new(),
             training_jobs: 1,
@@ -203,19 +198,13 @@ mod tests {
         let forged = published_card(&other, "nih", "flights");
         let misplaced = published_card(&key, "nih", "toys");
         for (card, signature) in [forged, misplaced, (b"{}".to_vec(), [0; 64])] {
-            let frame = FromNode::Card(Card {
-                dataset: dataset.clone(),
-                card,
-                signature,
-                plain_signature: None,
-            });
+            let frame = FromNode::Card(Card { dataset: dataset.clone(), card, signature });
             hub.on_session(FromSession::Frame { id: 2, agency: "nih".into(), frame })
                 .await
                 .unwrap();
             assert_eq!(stored_card_text(&hub).await, None);
         }
-        let frame =
-            FromNode::Card(Card { dataset, card: text.clone(), signature, plain_signature: None });
+        let frame = FromNode::Card(Card { dataset, card: text.clone(), signature });
         hub.on_session(FromSession::Frame { id: 2, agency: "nih".into(), frame }).await.unwrap();
         let text = String::from_utf8(text).unwrap();
         assert_eq!(stored_card_text(&hub).await.as_ref(), Some(&text));

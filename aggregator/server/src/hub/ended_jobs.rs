@@ -175,7 +175,6 @@ mod tests {
                 datasets: Vec::new(),
                 resume: None,
                 manifest_version: 0,
-                min_manifest_version: 0,
                 process: None,
                 waiting_jobs: waiting.iter().map(|id| hash(id)).collect(),
                 training_jobs: 1,

@@ -81,8 +81,6 @@ pub struct Hub {
     /// The agency's name and the job's hash for each end-of-job frame that did not fit in a session's queue. Each tick
     /// retries them.
     unsent_ends: Vec<(String, [u8; 32])>,
-    /// Jobs that seem to wait for each other. They have been offered to the nodes again, to confirm the deadlock.
-    suspected_deadlock: Option<jobs::SuspectedDeadlock>,
     /// Cluster state; `None` with SQLite, which has a single process.
     sharing: Option<ownership::ClusterJobs>,
     /// Time-slices jobs that share an agency.
@@ -147,7 +145,6 @@ impl Hub {
             set_aside: jobs::SetAside::new(),
             jobs_awaiting_end: HashSet::new(),
             unsent_ends: Vec::new(),
-            suspected_deadlock: None,
             sharing: None,
             turns: Turns::default(),
             query_order: Default::default(),
@@ -262,7 +259,6 @@ impl Hub {
         self.store_ledger_heads().await;
         self.store_presence().await;
         self.check_queue().await?;
-        self.break_deadlock().await?;
         self.store_withdrawals().await;
         self.store_pending_limits().await;
         self.store_dataset_offers().await;

@@ -128,7 +128,6 @@ impl Hub {
         let blocker = if job.held {
             Some(Wait {
                 reason: WaitReason::Held,
-                // Older clients parse the prefix of this text, so the prefix must not change.
                 text: "held back: `tributary job resume` returns the job to the queue".to_owned(),
             })
         } else {

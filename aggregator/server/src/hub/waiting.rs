@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use tributary_coordinator::Gathering;
+use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::{JobSpec, Manifest};
 use tributary_wire::reasons::WaitReason;
 
@@ -19,9 +20,10 @@ pub(super) struct Wait {
 
 /// A job that waits for its agencies.
 pub(super) struct WaitingJob {
-    /// Collects the declared record counts and supported manifest versions of the agencies that are present, that is,
-    /// connected and listing the job's dataset.
+    /// Collects the declared record counts of the agencies that are present, that is, connected and listing the job's dataset.
     pub(super) gathering: Gathering,
+    /// The connected agencies that must upgrade their nodes before the job can start.
+    outdated: Vec<String>,
     /// The wait reason that was last written to the database.
     pub(super) stored_reason: Option<Wait>,
     /// The current wait reason.
@@ -38,10 +40,9 @@ pub(super) struct WaitingJob {
 impl WaitingJob {
     /// Creates a waiting job with no agency present.
     pub(super) fn new(spec: JobSpec, from_job: Option<String>) -> Self {
-        let gathering = Gathering::new(spec);
-        let gathering = if from_job.is_some() { gathering.with_predecessor() } else { gathering };
         Self {
-            gathering,
+            gathering: Gathering::new(spec),
+            outdated: Vec::new(),
             stored_reason: None,
             reason: None,
             ready_manifest: None,
@@ -54,18 +55,15 @@ impl WaitingJob {
     pub(super) fn update_presence(&mut self, sessions: &HashMap<String, Session>) {
         let spec = self.gathering.spec();
         let (agencies, dataset) = (spec.agencies.clone(), spec.dataset.clone());
-        let required = agencies
-            .iter()
-            .filter_map(|agency| Some(sessions.get(agency)?.hello.min_manifest_version));
-        self.gathering.set_min_version(required.max().unwrap_or(0));
+        self.outdated.clear();
         for agency in agencies {
             let hello = sessions.get(&agency).map(|session| &session.hello);
-            let offered_dataset = hello.and_then(|hello| {
-                let offered_dataset = hello.datasets.iter().find(|d| d.name.as_str() == dataset)?;
-                Some((offered_dataset.declared_records, hello.manifest_version))
-            });
-            match offered_dataset {
-                Some((records, version)) => self.gathering.mark_present(&agency, records, version),
+            if hello.is_some_and(|hello| hello.manifest_version < MANIFEST_VERSION) {
+                self.outdated.push(agency.clone());
+            }
+            let mut offered = hello.into_iter().flat_map(|hello| &hello.datasets);
+            match offered.find(|offer| offer.name.as_str() == dataset) {
+                Some(offer) => self.gathering.mark_present(&agency, offer.declared_records),
                 None => self.gathering.mark_absent(&agency),
             }
         }
@@ -80,14 +78,18 @@ impl WaitingJob {
         enrolled: impl Fn(&str) -> bool,
     ) -> Option<Wait> {
         let (spec, missing) = (self.gathering.spec(), self.gathering.missing());
+        if !self.outdated.is_empty() {
+            let text = format!(
+                "waiting for a newer agency-node at {}: all parties of a job need the aggregator's release, {}. To go on \
+                 without an upgrade, cancel the job and submit it for the other agencies",
+                self.outdated.join(", "),
+                env!("CARGO_PKG_VERSION")
+            );
+            let agencies = self.outdated.clone();
+            return Some(Wait { reason: WaitReason::AgenciesOutdated { agencies }, text });
+        }
         if missing.is_empty() {
-            let agencies: Vec<String> =
-                self.gathering.outdated().into_iter().map(str::to_owned).collect();
-            let (outdated, why) = (agencies.join(", "), self.gathering.outdated_consequence());
-            return (!agencies.is_empty()).then(|| Wait {
-                reason: WaitReason::AgenciesOutdated { agencies },
-                text: format!("waiting for a newer agency-node at {outdated}: {why}"),
-            });
+            return None;
         }
         let (mut not_enrolled, mut disconnected, mut without_dataset) =
             (Vec::new(), Vec::new(), Vec::new());
@@ -135,15 +137,9 @@ mod tests {
         let hello = Hello {
             protocol_version: tributary_wire::PROTOCOL_VERSION,
             software_version: Text::clipped("test"),
-            datasets: vec![Dataset {
-                name,
-                declared_records: 300,
-                card: None,
-                extended_card: None,
-            }],
+            datasets: vec![Dataset { name, declared_records: 300, card: None }],
             resume: None,
-            manifest_version: tributary_job::manifest::MANIFEST_VERSION,
-            min_manifest_version: 0,
+            manifest_version: MANIFEST_VERSION,
             process: None,
             waiting_jobs: Vec::new(),
             training_jobs: 1,
@@ -182,6 +178,11 @@ mod tests {
         }
         waiting.update_presence(&sessions);
         assert_eq!(wait_reason(&waiting, &sessions), None);
+        sessions.get_mut("doe").unwrap().hello.manifest_version -= 1;
+        waiting.update_presence(&sessions);
+        let outdated = WaitReason::AgenciesOutdated { agencies: vec!["doe".to_owned()] };
+        assert_eq!(wait_reason(&waiting, &sessions).unwrap().reason, outdated);
+        sessions.insert("doe".into(), session("flights"));
         sessions.remove("nih");
         waiting.update_presence(&sessions);
         let why = wait_reason(&waiting, &sessions).unwrap().text;

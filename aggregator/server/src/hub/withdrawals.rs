@@ -134,7 +134,6 @@ mod tests {
             datasets: Vec::new(),
             resume: None,
             manifest_version: 0,
-            min_manifest_version: 0,
             process: None,
             waiting_jobs: Vec::new(),
             training_jobs: 1,

@@ -12,7 +12,7 @@ impl Runner {
     /// Tells the coordinator how much weight its rounds need, and without which agencies a user has let it go on.
     pub(super) async fn load_required_weight(&mut self) -> Result<(), StoreError> {
         let store = &self.context.writer.store;
-        if let Some(share) = store.min_weight_share(&self.id).await? {
+        if let Some(share) = self.coordinator.job().spec().training.min_weight_share {
             let excused = store.excused_agencies(&self.id).await?;
             self.coordinator.require_weight(self.clock.now(), share, &excused);
         }

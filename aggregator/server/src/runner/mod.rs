@@ -8,6 +8,7 @@ mod clock;
 mod effects;
 mod holds;
 pub(crate) mod messages;
+mod outdated;
 mod refusals;
 pub(crate) mod scratch;
 mod sources;
@@ -19,7 +20,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tokio::sync::{mpsc, watch};
-use tributary_control_plane::jobs::reasons;
 use tributary_coordinator::bridge::Bridge;
 use tributary_coordinator::{Coordinator, Event, Pace};
 use tributary_secagg::NodeIndex;
@@ -218,8 +218,6 @@ impl Runner {
         let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
             return Ok(());
         };
-        self.coordinator
-            .set_can_recover(node, link.hello.supports(tributary_wire::Capability::Recovery));
         let resume = if self.is_query() {
             self.bridge.resume_query(&link.hello, self.coordinator.epoch())
         } else {
@@ -251,8 +249,7 @@ impl Runner {
     async fn check_cancelled(&mut self) -> anyhow::Result<()> {
         match self.context.writer.store.job(&self.id).await {
             Ok(Some(job)) if job.state == JobState::Failed => {
-                let text = reasons::job_log_text(job.reason, job.reason_code.as_deref());
-                self.handle_event(Event::Cancelled(text)).await
+                self.handle_event(Event::Cancelled(job.reason)).await
             }
             // The store shows the job as done. This task did not complete it, so another aggregator process must have.
             Ok(Some(job)) if job.state == JobState::Done => {

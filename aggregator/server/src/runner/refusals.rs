@@ -12,10 +12,6 @@ use tributary_store::Store;
 use tributary_value::terminal::printable;
 use tributary_wire::session::RefusalCode;
 
-/// The explanation and remedy for a changed dataset, which ends a training job only at a node of release 0.5.0 or earlier.
-const DATASET_CHANGED_TEXT: &str = "the agency's dataset has changed since the job began, or is a database that was read again, and a job with held-out \
- records cannot continue on different data; a new job reads the current data";
-
 /// Number of hexadecimal digits in a study's short identifier.
 const SHORT_HASH_DIGITS: usize = 12;
 
@@ -36,10 +32,8 @@ pub(super) async fn explain_refusal(store: &Store, event: Event, spec: &JobSpec)
         Some("the agency's data steward has refused the job".to_owned())
     } else if is_code(RefusalCode::OutsideProject) && !spec.is_query() {
         Some(OUTSIDE_PROJECT.to_owned())
-    } else if is_code(RefusalCode::DatasetChanged) && spec.is_query() {
-        Some("the agency's dataset has changed since the analysis began; ask again".to_owned())
     } else if is_code(RefusalCode::DatasetChanged) {
-        Some(DATASET_CHANGED_TEXT.to_owned())
+        Some("the agency's dataset has changed since the analysis began; ask again".to_owned())
     } else {
         None
     };
@@ -63,7 +57,7 @@ mod tests {
     use tributary_coordinator::Refusal;
     use tributary_secagg::NodeIndex;
     use tributary_store::StoredStudy;
-    use tributary_wire::reasons::released::parse_refusal;
+    use tributary_wire::reasons::stored::parse_refusal;
 
     use super::*;
 
@@ -93,7 +87,6 @@ mod tests {
                 "approval-refused",
                 "approval-refused: the agency's data steward has refused the job",
             ),
-            ("01", "dataset-changed", &format!("dataset-changed: {DATASET_CHANGED_TEXT}")),
             ("01", "budget-spent", "budget-spent"),
             (
                 "01",

@@ -2,17 +2,16 @@
 //!
 //! Source statements are stored in the job's next database transaction, which commits before the next round. The
 //! statement of every agency that contributes to a round is therefore stored without delaying a round. An invalid
-//! statement is dropped with a warning. Without a valid statement, an agency's acceptance counts only if the manifest's
-//! version is older than `Version::WITH_STUDY`. From that version on a job may name a study, and verifying a job that
-//! names a study requires a statement from every participant.
+//! statement is dropped with a warning. Without a valid statement, an agency's acceptance does not count, because
+//! verification requires a statement from every participant.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use tributary_catalogue::find_card_form;
 use tributary_control_plane::models::lineage::sources::{find_card, parse_statement};
+use tributary_job::canonical_json;
 use tributary_job::source::{SignedSource, SourceStatement};
-use tributary_job::{Version, canonical_json};
 use tributary_store::{Store, StoredSource};
 use tributary_wire::Text;
 use tributary_wire::session::{JobDecision, JobReply, RefusalCode, SignedJson};
@@ -61,10 +60,9 @@ impl Runner {
             let error = Text::clipped(format!("{error:#}"));
             tracing::warn!(%agency, job = %self.id, %error, "source statement rejected");
         }
-        let is_needed = self.coordinator.manifest().version().is_ok_and(Version::supports_studies);
         let has_statement =
             self.sources.latest.as_ref().is_some_and(|latest| latest.contains_key(agency));
-        if is_needed && !has_statement {
+        if !has_statement {
             let text = Text::clipped("the agency has not signed a source statement");
             reply.answer =
                 JobDecision::Refused { code: RefusalCode::Unsupported, detail: None, text };

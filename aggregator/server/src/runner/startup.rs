@@ -12,13 +12,14 @@ use tributary_coordinator::bridge::Bridge;
 use tributary_coordinator::{
     Coordinator, CoordinatorError, Effect, Event, Now, Setup, Snapshot, Timeouts,
 };
-use tributary_job::{Job, Manifest, StartModel};
+use tributary_job::{Job, Manifest, RunnableJob, StartModel};
 use tributary_model_files::tensor_file;
 use tributary_store::{Commit, JobState, StoreError};
 
 use super::Runner;
 use super::effects::commit_from_update;
 use super::messages::{Context, StartMode, View};
+use super::outdated::end_if_outdated;
 use crate::blocking;
 
 /// Creates a job's runner. Returns `None` if the job failed before it had a coordinator.
@@ -32,6 +33,7 @@ pub(super) async fn create_runner(
         StartMode::Begin { manifest, from_job } => {
             (create_coordinator(&context, &id, *manifest, from_job).await?, true)
         }
+        StartMode::Restore(job) if end_if_outdated(&context, &job).await? => return Ok(None),
         StartMode::Restore(job) => (restore_coordinator(&context, *job).await?, false),
     };
     let (mut coordinator, mut bridge, effects) = match start_result {
@@ -89,7 +91,8 @@ async fn create_coordinator(
         let job = tensor_file::attach(Job::new(manifest)?, tensors.as_deref())?;
         let (bridge, start, setup) =
             coordinator_inputs(context, &job, predecessor_job.as_ref(), compared.as_ref())?;
-        let (coordinator, effects) = Coordinator::begin(job, start, setup, initial_time())?;
+        let (coordinator, effects) =
+            Coordinator::begin(RunnableJob::new(job)?, start, setup, initial_time())?;
         Ok((coordinator, bridge, effects))
     }))
 }
@@ -139,8 +142,14 @@ async fn restore_coordinator(
         if certified.is_some() {
             bridge.drop_start_state();
         }
-        let coordinator =
-            Coordinator::restore(planned_job, start, setup, initial_time(), &snapshot, certified)?;
+        let coordinator = Coordinator::restore(
+            RunnableJob::new(planned_job)?,
+            start,
+            setup,
+            initial_time(),
+            &snapshot,
+            certified,
+        )?;
         Ok((coordinator, bridge, Vec::new()))
     });
     match start_result {

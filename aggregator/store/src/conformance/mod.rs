@@ -322,11 +322,7 @@ async fn catalogue_lists_the_datasets_last_advertised(store: &Store) {
         records,
         card: card.map(|byte| [byte; 32]),
     };
-    let card = |text: &str| SignedCard {
-        text: text.to_owned(),
-        signature: [5; 64],
-        plain_signature: None,
-    };
+    let card = |text: &str| SignedCard { text: text.to_owned(), signature: [5; 64] };
     let card_text = async |dataset: &str| {
         let card = store.card("nih", dataset).await.unwrap();
         card.map(|card| card.text)
@@ -522,9 +518,6 @@ async fn a_fingerprint_can_be_replaced(store: &Store) {
 }
 
 async fn required_weight_is_exact_and_excused_agencies_add_up(store: &Store) {
-    store.put_min_weight_share("weighted", 2.0 / 3.0).await.unwrap();
-    assert_eq!(store.min_weight_share("weighted").await.unwrap(), Some(2.0 / 3.0));
-    assert_eq!(store.min_weight_share("unknown").await.unwrap(), None);
     for agency in ["va", "nih", "va"] {
         store.excuse_agencies("weighted", &[agency.to_owned()]).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! The share of its weight that a job's rounds need, and the agencies without which a user has let it go on.
+//! The agencies without which a user has let a job go on.
 //!
 //! This module does not know the agencies' weights.
 
@@ -8,22 +8,6 @@ use crate::model::StoreError;
 use crate::sql::{query, query_scalar};
 
 impl Store {
-    /// Stores the share for a job that is about to be queued.
-    pub async fn put_min_weight_share(&self, job: &str, share: f64) -> Result<(), StoreError> {
-        let insert = query("INSERT INTO required_weight (job, min_share) VALUES ($1, $2)");
-        insert.bind(job).bind(share.to_string().as_str()).execute(&self.pool).await?;
-        Ok(())
-    }
-
-    /// Returns a job's share, or `None` if its rounds need none.
-    pub async fn min_weight_share(&self, job: &str) -> Result<Option<f64>, StoreError> {
-        let select = "SELECT min_share FROM required_weight WHERE job = $1";
-        let share: Option<String> =
-            query_scalar(select).bind(job).fetch_optional(&self.pool).await?;
-        let share = share.map(|share| share.parse()).transpose();
-        share.map_err(|_| StoreError::Corrupt("required_weight.min_share"))
-    }
-
     /// Releases a job's hold, and lets it go on without these agencies. Returns false if the job has ended.
     pub async fn excuse_agencies(
         &self,

@@ -22,8 +22,8 @@ pub use wording::{ColumnRole, ListedIn, MissingValues, unchecked_sampling};
 use crate::distributions::normal_p_value;
 
 /// The line that takes the place of an account in a result that has none.
-pub const NOT_ACCOUNTED: &str = "Rows were not checked for values that are left out or changed: software older than \
-    0.5.0 took part, or the tables are too large.";
+pub const NOT_ACCOUNTED: &str = "Rows were not checked for values that are left out or changed: the tables are too \
+    large, or a release before 0.5.0 computed this result.";
 
 /// The probability that noise alone makes an account report something that did not happen.
 const FALSE_ALARM_RATE: f64 = 0.002;

@@ -46,7 +46,7 @@ impl Compiler<'_> {
                 let date = self.date(date)?;
                 if part == DatePart::Hour && date.kind != Kind::Timestamp {
                     return Err(format!(
-                        "{} with no time of day; hour needs a timestamp, and release 0.6.0 at all agencies",
+                        "{} with no time of day; hour needs a timestamp",
                         date.describe()
                     ));
                 }

@@ -101,8 +101,8 @@ impl Encoding {
         squared_norm: f64,
         context: &Context,
     ) -> Result<Self, AnalysisError> {
-        if self.weight_position.is_none() || !context.methods.has_balance_tables() {
-            let problem = "a balance table needs weights, and release 0.5.0 at the aggregator and all agencies";
+        if self.weight_position.is_none() {
+            let problem = "a balance table needs weights";
             return Err(AnalysisError(problem.to_owned()));
         }
         let kept = (1.0 - UNWEIGHTED_SHARE).sqrt();

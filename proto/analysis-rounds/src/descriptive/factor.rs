@@ -80,12 +80,6 @@ pub(super) fn expression_reader(
     if quantity.operations.is_empty() {
         return Ok(None);
     }
-    if !context.methods.has_derived_variables() {
-        return Err(AnalysisError(format!(
-            "{} needs release 0.5.0 at the aggregator and all agencies; use a plain column until they have upgraded",
-            quantity.label()
-        )));
-    }
     Reader::new(quantity, &[], context).map(Some)
 }
 

@@ -157,7 +157,7 @@ impl Summary {
         let parts = groups.count + usize::from(!self.groups.is_empty());
         let mut squared_norm = 1.0 + readers.iter().map(Reader::squared_norm).sum::<f64>();
         let (mut histograms, mut length) = (Vec::new(), parts * part_length);
-        for column in self.quartile_columns(&readers, context)? {
+        for column in self.quartile_columns(&readers)? {
             let column = ColumnHistograms::new(&column, parts - 1, length, context);
             length += column.cell_count();
             squared_norm += quartiles::SQUARED_NORM;
@@ -177,18 +177,7 @@ impl Summary {
     }
 
     /// Resolves [`Self::quartiles`] against the readers of the characteristics.
-    fn quartile_columns(
-        &self,
-        readers: &[Reader<'_>],
-        context: &Context,
-    ) -> Result<Vec<Column>, AnalysisError> {
-        if !self.quartiles.is_empty() && !context.methods.has_table_medians() {
-            return Err(AnalysisError(
-                "medians in Table 1 need release 0.5.0 at the aggregator and all agencies; until they have upgraded, \
-                 use an SQL query"
-                    .to_owned(),
-            ));
-        }
+    fn quartile_columns(&self, readers: &[Reader<'_>]) -> Result<Vec<Column>, AnalysisError> {
         let mut unused: Vec<_> = self.characteristics.iter().zip(readers).collect();
         let resolve = |Quartiles { column, is_whole }: &Quartiles| {
             let index =

@@ -42,12 +42,6 @@ impl CoxDesign {
                  Surv(time, event) to the left of ~",
             );
         };
-        if !context.methods.has_cox_options() {
-            return fail(
-                "strata, entry times and the test of proportional hazards need release 0.5.0 or later at all \
-                 agencies; remove them, or ask the agencies to upgrade",
-            );
-        }
         if options.agency_strata && model.agency_effects {
             return fail(
                 "agency effects cannot be estimated within agency strata; choose one of the two",

@@ -71,12 +71,6 @@ impl Subgroups {
 
     fn layout(&self, context: &Context) -> Result<Layout<'_>, AnalysisError> {
         let fail = |problem: &str| Err(AnalysisError(problem.to_owned()));
-        if !context.methods.has_subgroups() {
-            return fail(
-                "subgroups need release 0.5.0 at the aggregator and all agencies; until they have upgraded, fit each \
-                 group separately with --where",
-            );
-        }
         if self.by.is_empty() {
             return fail("subgroups need at least one grouping column");
         }

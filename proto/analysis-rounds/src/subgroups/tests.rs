@@ -286,9 +286,7 @@ fn a_row_in_no_group_is_counted_once() {
 }
 
 #[test]
-fn older_methods_and_missing_factors_are_refused() {
-    let older = Context { methods: Methods::Version13, ..context(false, false) };
-    assert!(subgroups(Family::Linear).shape(&older).unwrap_err().0.contains("release 0.5.0"));
+fn missing_factors_are_refused() {
     let ungrouped = Subgroups { by: Vec::new(), ..subgroups(Family::Linear) };
     assert!(ungrouped.shape(&context(false, false)).is_err());
 }

@@ -6,7 +6,6 @@ use crate::WrittenJob;
 use crate::family::trees::Method;
 use crate::family::trees::tests::tree_job_toml;
 use crate::plan::Plan;
-use crate::version::Version;
 
 fn tree_job(extra_toml: &str) -> JobSpec {
     WrittenJob::from_toml(&format!("{}\n{extra_toml}", tree_job_toml()))
@@ -24,7 +23,6 @@ fn a_private_job_with_defaults_ends_with_calibration_rounds() {
         [tree_job(""), WrittenJob::from_toml(&network_job_toml("")).unwrap().resolve(&[1000; 5])]
     {
         assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 12));
-        assert_eq!(Version::minimum_for(&spec), Version::SIXTEEN);
         let calibration = Calibration::from_job(&spec).unwrap();
         let letter = |round| match calibration.scheduled_statistic(round) {
             None => '-',
@@ -52,26 +50,6 @@ fn calibration_rounds_have_the_same_privacy_cost_as_training_rounds() {
 fn label_totals_of_a_large_table_do_not_overflow_the_lanes() {
     let plan = Plan::expected(&tree_job(""), &[5_000_000; 5], false).unwrap();
     assert!(plan.main().release().unwrap().has_room_for(5e6));
-}
-
-#[test]
-fn calibration_is_off_by_default_with_an_explicit_clip_norm_or_an_older_manifest_version() {
-    let tuned = network_job_toml("").replace("delta =", "clip_norm = 1.0\ndelta =");
-    assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
-    for text in [tree_job_toml(), network_job_toml("")] {
-        let mut spec = WrittenJob::from_toml(&text).unwrap();
-        // Manifest version 12 is the last one without calibration rounds.
-        spec.limit_version(Version::shared_with(12));
-        let spec = spec.resolve(&[1000; 5]);
-        assert!(Version::known_for(&spec, &[1000; 5], false, 12) <= Version::TWELVE);
-        let file = spec.to_full_toml().unwrap();
-        assert!(
-            ["method", "calibration_rounds", "histogram_bins"]
-                .iter()
-                .all(|key| !file.contains(key))
-        );
-        assert_eq!(JobSpec::from_toml(&file).unwrap(), spec);
-    }
 }
 
 #[test]

@@ -179,13 +179,6 @@ impl ChatFormat {
         Some(parts)
     }
 
-    /// Whether the format has a setting that manifest version 16 introduced.
-    pub(crate) fn needs_version_16(&self) -> bool {
-        self.ends_only_last_answer
-            || self.system_in_last_question.is_some()
-            || self.replaces_generation_prompt
-    }
-
     /// Every fixed text.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
         let previous_roles = [None].into_iter().chain(ChatRole::ALL.map(Some));

@@ -95,8 +95,7 @@ pub struct DataSpec {
     /// agency has confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_column: Option<String>,
-    /// Whether tables may change while a job with an evaluation runs. Without `key_column`, each record is then charged
-    /// both for training and for the evaluation. It is on in a private job that omits a derived setting.
+    /// Has no effect, because tables may always change while a job runs. A private job with an evaluation refuses `false`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub refreshable: bool,
     /// Maximum number of rows used per person, up to 256. If a person has more, a random sample is used. By default, all
@@ -120,7 +119,7 @@ pub struct DataSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub secret_split: bool,
     /// With a person or key column: whether the held-out records are chosen by the identifier as nodes compare it for persons,
-    /// versions and periods, so that `1,700` and `1700` are on one side. It is the default with `defaults = 3`. A job that
+    /// versions and periods, so that `1,700` and `1700` are on one side. It is on by default. A job that
     /// continues or evaluates a model takes this setting from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canonical_split: Option<bool>,

@@ -252,7 +252,7 @@ mod tests {
     fn best_constant_of_a_squared_error_is_the_variance() {
         let (job, _) = forecast();
         let scoring = NetworkScoring::new(&job).unwrap();
-        assert!(NetworkScoring::for_rounds(&job, Version::FOURTEEN).is_none());
+        assert!(NetworkScoring::for_rounds(&job, Version::new(14).unwrap()).is_none());
         let mut sum = vec![0.0; scoring.vector_len()];
         for target in [0.25_f32, 0.45].repeat(50) {
             let losses = scoring.candidates(&[0.9]).into_iter().map(|c| (c - target).powi(2));
@@ -278,7 +278,9 @@ mod tests {
             let total = |scores: &[f32]| scores.iter().map(|score| score.exp()).sum::<f32>();
             candidates.chunks(3).all(|scores| (total(scores) - 1.0).abs() < 1e-6)
         };
-        assert!(are_normalised(Version::EIGHTEEN) && !are_normalised(Version::SEVENTEEN));
+        assert!(
+            are_normalised(Version::new(18).unwrap()) && !are_normalised(Version::new(17).unwrap())
+        );
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use super::gate::Criterion;
 use super::pair::{Pair, Remedy, Verdict};
 use crate::Wording;
-use crate::version::legacy;
 
 /// A conclusive verdict is reported as infeasible if it needs more than this multiple of the held-out records.
 const MAX_FEASIBLE_FACTOR: f64 = 1000.0;
@@ -26,14 +25,14 @@ pub(super) fn explain_verdict(
                     "the gap between {low} and {high} exceeds the limit, even allowing for \
                     noise and sampling error"
                 ),
-                legacy::gap_exceeds_limit(&low, &high),
+                Verdict::legacy_failure(&low, &high),
             )
         }
         (Some(_), Verdict::Pass) => wording
             .pick(
                 "every gap between groups is within the limit, even allowing for noise and \
                  sampling error",
-                legacy::GAPS_WITHIN_LIMIT,
+                Verdict::LEGACY_PASS,
             )
             .to_owned(),
         (worst, _) => {
@@ -73,7 +72,7 @@ fn explain_inconclusive(
                 "the gap between {low} and {high} is so close to the limit that no feasible \
                 number of records would give a conclusive verdict"
             ),
-            legacy::gap_at_limit(&low, &high),
+            Verdict::legacy_tie(&low, &high),
         );
     }
     // Round up the factor by which the number of records must grow, and round down the noise multiplier, so that the
@@ -90,6 +89,6 @@ fn explain_inconclusive(
             "at the current estimates, a conclusive verdict on {low} and {high} needs \
             {records_factor:.1} times as many held-out records{alternative}"
         ),
-        legacy::remedy(&low, &high, records_factor, &alternative),
+        Verdict::legacy_remedy(&low, &high, records_factor, &alternative),
     )
 }

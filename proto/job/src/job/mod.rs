@@ -7,6 +7,7 @@ mod groups;
 pub mod json;
 mod metrics;
 mod remainder;
+mod runnable;
 mod spooled;
 pub(crate) mod start;
 mod states;
@@ -23,10 +24,11 @@ use crate::manifest::{JobHash, Manifest};
 use crate::model::state::ModelState;
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, Plan, PlanError};
-use crate::round_kinds::{DeclaredCounts, Round, recount, training};
+use crate::round_kinds::{DeclaredCounts, Round, Versions, recount, training};
 use crate::spec::JobSpec;
 use crate::version::Version;
 
+pub use runnable::{OutdatedJob, RunnableJob};
 pub use spooled::{SpooledState, StepError};
 
 /// A valid job.
@@ -65,7 +67,9 @@ impl Job {
         let declared: Vec<u64> = manifest.roster.iter().map(|r| r.declared_records).collect();
         let is_continuation = manifest.start.is_some();
         let rotation_key = manifest.simulation_key().map_or(hash.0, |key| key.0);
-        let plan = Plan::derive(&manifest.spec, &declared, version, is_continuation, rotation_key)?;
+        let versions = Versions { job: version, statistics: manifest.statistics_version()? };
+        let plan =
+            Plan::derive(&manifest.spec, &declared, versions, is_continuation, rotation_key)?;
         let roster = Arc::new(roster(&manifest, hash, plan.thresholds)?);
         Ok(Self { manifest, text, hash, roster, plan })
     }
@@ -90,6 +94,12 @@ impl Job {
     #[must_use]
     pub fn version(&self) -> Version {
         self.plan.main().version
+    }
+
+    /// Whether the job's evaluations also sum the held-out persons' numbers of rows.
+    #[must_use]
+    pub fn measures_person_rows(&self) -> bool {
+        crate::evaluation::measures_person_rows(self.spec(), self.version())
     }
 
     /// Returns which wording, standard or legacy, is used for the job's model card, privacy statement and fairness

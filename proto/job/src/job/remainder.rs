@@ -86,7 +86,6 @@ impl JobSpec {
     /// Lets the tables of a remainder change, although its predecessor needed unchanged ones. Training then shares the epsilon
     /// with the rounds on held-out records, so twice the noise limits those to a quarter of the budget.
     pub fn allow_changing_tables(&mut self) {
-        self.data.refreshable = true;
         self.evaluation.iter_mut().for_each(|evaluation| evaluation.noise_multiplier *= 2.0);
         self.fairness.iter_mut().for_each(|fairness| fairness.noise_multiplier *= 2.0);
     }

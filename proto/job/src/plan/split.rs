@@ -4,7 +4,7 @@ use super::Plan;
 use crate::spec::JobSpec;
 
 impl Plan {
-    /// Returns what a key would save a job that has none, or that the job needs unchanged tables. The arguments are those
+    /// Returns what a key would save a job that has none. The arguments are those
     /// from which the plan was derived.
     #[must_use]
     pub fn describe_split(
@@ -13,15 +13,8 @@ impl Plan {
         declared: &[u64],
         is_continuation: bool,
     ) -> Option<String> {
-        let version = self.main().version;
-        if spec.needs_unchanged_tables(version) {
-            let text = "the job is held if a table changes or a database is read again; data.refreshable = true avoids \
-                that, and needs release 0.7.0 at every party";
-            return Some(text.to_owned());
-        }
         if !spec.has_two_parts()
-            || !version.allows_changing_tables()
-            || spec.data.key_column.is_some()
+|| spec.data.key_column.is_some()
             // A later job keeps the split of its model, whatever keys are confirmed.
             || is_continuation
         {
@@ -81,8 +74,5 @@ mod tests {
         let saving = 100.0 * (1.0 - noise(&keyed) / noise(&keyless));
         assert!((3.0..20.0).contains(&saving), "{saving}");
         assert!(note.unwrap().contains(&format!("{saving:.0} % less noise")));
-
-        let (released, note) = planned(|spec| spec.limit_version(crate::Version::FIFTEEN));
-        assert!(is_separate(&released) && note.unwrap().contains("is held if a table changes"));
     }
 }

@@ -4,8 +4,8 @@ use tributary_dp::Unit;
 
 use super::*;
 use crate::Job;
+use crate::JobSpec;
 use crate::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
-use crate::{JobSpec, Version};
 
 pub(crate) const JOB: &str = r#"
 name = "toy"
@@ -283,8 +283,6 @@ fn a_version_keeps_its_thresholds_and_its_bins() {
         // A job that tolerates no dropout gets `MAX_ATTEMPTS` (16) attempts per round.
         assert_eq!(plan.max_attempts, if u_min == 5 { 16 } else { 3 });
     }
-    assert_eq!(Some(Version::minimum_for(&manifest(&text).spec)), Version::new(2));
-    assert_eq!(Some(Version::minimum_for(&manifest(JOB).spec)), Version::new(1));
 }
 
 #[test]

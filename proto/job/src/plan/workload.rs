@@ -260,11 +260,9 @@ mod tests {
                 WrittenJob::from_toml(&spec.to_toml().unwrap().replace("\"record\"", "\"person\""))
                     .unwrap();
         }
-        spec.limit_version(version);
         let mut spec = spec.resolve(&[10_000; 3]);
         spec.data.max_windows_per_text = windows;
-        let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
-        assert_eq!(plan.main().version, version);
+        let plan = Plan::under(version.into(), &spec, &[10_000; 3], false).unwrap();
         (spec, plan)
     }
 
@@ -272,10 +270,10 @@ mod tests {
     fn the_public_bound_covers_texts_of_any_length_and_the_evaluation() {
         // Five standard deviations above the mean, 1,150 units are held out.
         for (has_persons, limit, version, scored_windows) in [
-            (false, Some(4), Version::SIXTEEN, 4),
-            (true, Some(4), Version::SIXTEEN, 4),
-            (false, Some(4), Version::FIFTEEN, 256),
-            (true, None, Version::FIFTEEN, 256),
+            (false, Some(4), Version::new(16).unwrap(), 4),
+            (true, Some(4), Version::new(16).unwrap(), 4),
+            (false, Some(4), Version::new(15).unwrap(), 256),
+            (true, None, Version::new(15).unwrap(), 256),
         ] {
             let (spec, plan) = evaluated(has_persons, limit, version);
             let (bound, evaluation) = (TableSize::upper_bound(10_000), plan.evaluation().unwrap());
@@ -308,15 +306,15 @@ mod tests {
             // A window has 2,050 values of 4 bytes.
             (bytes(table) - bytes(&TableSize::upper_bound(0))) / 8200
         };
-        assert_eq!(added_windows(Version::SIXTEEN, &TableSize::upper_bound(100)), 800);
-        assert_eq!(added_windows(Version::FIFTEEN, &TableSize::upper_bound(100)), 200);
-        assert_eq!(added_windows(Version::FIFTEEN, &table(100, 30)), 3000);
+        assert_eq!(added_windows(Version::new(16).unwrap(), &TableSize::upper_bound(100)), 800);
+        assert_eq!(added_windows(Version::new(15).unwrap(), &TableSize::upper_bound(100)), 200);
+        assert_eq!(added_windows(Version::new(15).unwrap(), &table(100, 30)), 3000);
     }
 
     #[test]
     fn a_limit_on_windows_adds_no_step_to_the_padding_of_a_declared_table() {
         let steps = |limit, scored: usize| {
-            let (spec, plan) = evaluated(false, limit, Version::SIXTEEN);
+            let (spec, plan) = evaluated(false, limit, Version::new(16).unwrap());
             let padded =
                 |rows| plan.evaluation().unwrap().padded_held_out_rows(&spec, 10_000, rows);
             assert!((0..=scored).all(|rows| padded(rows) >= rows));
@@ -343,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn only_new_drafts_for_current_nodes_limit_the_windows_of_a_text() {
+    fn only_drafts_limit_the_windows_of_a_text() {
         let limit =
             |spec: &WrittenJob, texts: u64| spec.resolve(&[texts; 3]).data.max_windows_per_text;
         let mut draft = job(DRAFT, 3);
@@ -351,11 +349,7 @@ mod tests {
             [5, 100, 700, 1 << 20].map(|texts| limit(&draft, texts)),
             [256, 13, 1, 1].map(Some)
         );
-        draft.limit_version(Version::OF_RELEASE_0_6);
-        assert_eq!(Version::minimum_for(&draft.resolve(&[700; 3])), Version::FIFTEEN);
         assert_eq!(limit(&job("", 3), 700), None);
-        draft.limit_version(Version::OF_RELEASE_0_5);
-        assert_eq!(Version::minimum_for(&draft.resolve(&[700; 3])), Version::FOURTEEN);
         draft.data.max_windows_per_text = Some(7);
         assert_eq!(limit(&draft, 700), Some(7));
         for (windows, person) in [(0, None), (257, None), (0, Some("who".to_owned()))] {

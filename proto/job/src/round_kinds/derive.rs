@@ -17,8 +17,23 @@ use crate::spec::schedule::Schedule;
 use crate::spec::{JobSpec, MAX_ATTEMPTS, PrivacyMode, SecureAggregationSpec, SpecError};
 use crate::version::Version;
 
+/// The manifest versions under which a job is planned.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Versions {
+    /// The version of the job's manifest.
+    pub job: Version,
+    /// The version of the statistics round, which is an earlier one if an earlier release has run that round.
+    pub statistics: Version,
+}
+
+impl From<Version> for Versions {
+    fn from(version: Version) -> Self {
+        Self { job: version, statistics: version }
+    }
+}
+
 impl Plan {
-    /// Derives the plan that the newest manifest version would give a job that has no manifest yet. `declared` holds
+    /// Derives the plan of a new job that has no manifest yet. `declared` holds
     /// the declared record counts in the order of `spec.agencies`, and `is_continuation` states whether the job
     /// continues to train another job's model.
     ///
@@ -26,6 +41,16 @@ impl Plan {
     /// When the specification is out of bounds or its settings and record counts are inconsistent; the message names
     /// the section of the specification to change.
     pub fn expected(
+        spec: &JobSpec,
+        declared: &[u64],
+        is_continuation: bool,
+    ) -> Result<Self, PlanError> {
+        Self::under(Version::NEWEST.into(), spec, declared, is_continuation)
+    }
+
+    /// As [`Self::expected`], under these versions.
+    pub(crate) fn under(
+        versions: Versions,
         spec: &JobSpec,
         declared: &[u64],
         is_continuation: bool,
@@ -40,9 +65,8 @@ impl Plan {
         if let Some((agency, _)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n == 0) {
             return Err(PlanError::Size(format!("{agency} declares no records")));
         }
-        let version = Version::newest_for(spec, declared, is_continuation);
         // The rotation key affects no planned quantity, so a placeholder suffices.
-        Self::derive(spec, declared, version, is_continuation, [0; 32])
+        Self::derive(spec, declared, versions, is_continuation, [0; 32])
     }
 
     /// Derives the plan of a valid specification, with one record count per agency. `rotation_key` seeds the rotations
@@ -50,7 +74,7 @@ impl Plan {
     pub(crate) fn derive(
         spec: &JobSpec,
         declared: &[u64],
-        version: Version,
+        Versions { job: version, statistics: statistics_version }: Versions,
         is_continuation: bool,
         rotation_key: [u8; 32],
     ) -> Result<Self, PlanError> {
@@ -66,9 +90,7 @@ impl Plan {
         if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > limit) {
             // Only the limit on documents is lower than that on windows.
             let alternative = (*n <= MAX_WINDOWS_PER_NODE).then(|| {
-                format!(
-                    ", or set data.max_windows_per_text to at most {FEW_WINDOWS_PER_TEXT}, which needs release 0.6.0"
-                )
+                format!(", or set data.max_windows_per_text to at most {FEW_WINDOWS_PER_TEXT}")
             });
             return Err(PlanError::Size(format!(
                 "{agency} declares {n} records; at most {limit} are supported: ask it to split the dataset{}",
@@ -110,6 +132,7 @@ impl Plan {
         let plan_inputs = PlanInputs {
             spec,
             version,
+            statistics_version,
             thresholds,
             schedule,
             max_attempts,

@@ -17,8 +17,8 @@ mod row_account;
 mod statistics;
 mod target_cells;
 pub(crate) mod training;
-mod version_selection;
 
+pub(crate) use self::derive::Versions;
 pub(crate) use evaluation::rules;
 pub use evaluation::{EvaluationPoint, ModelSelection};
 pub(crate) use fairness::gate;

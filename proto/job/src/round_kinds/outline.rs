@@ -24,9 +24,12 @@ const MAX_MEASURED_RECORDS: u64 = 1 << 20;
 const MAX_USUAL_CLIP_NORM: f64 = 10.0;
 
 /// The inputs from which a job's operations are planned.
+#[derive(Clone, Copy)]
 pub(crate) struct PlanInputs<'a> {
     pub(crate) spec: &'a JobSpec,
     pub(crate) version: Version,
+    /// The version under which the statistics round is planned.
+    pub(crate) statistics_version: Version,
     pub(crate) thresholds: Thresholds,
     pub(crate) schedule: Schedule,
     /// Maximum number of attempts per round.
@@ -242,14 +245,15 @@ impl PlanInputs<'_> {
                 Encoding::plain(rate_and_clip_norm, shape, units, uses_finest_scale)?;
             if parameters.clip_norm > MAX_USUAL_CLIP_NORM
                 && self.spec.model.family().custom_network().is_some()
-                && !self.version.predates_release_0_7()
+                && self.version.refines_unclipped_gradients()
             {
                 let finest = Encoding::plain(rate_and_clip_norm, shape, units, true)?;
                 if finest.scale > encoding.scale {
                     encoding = finest;
                 }
             }
-            if operation.is_training() && self.spec.training.exact_mean {
+            let is_exact_update = is_local_training && self.version.encodes_updates_exactly();
+            if is_exact_update || (operation.is_training() && self.spec.training.exact_mean) {
                 let finest = Encoding::plain(rate_and_clip_norm, shape, units, true)?;
                 let (refined, bits) = finest.in_two_lanes(parameters.cohort);
                 (encoding, low_bits) = (refined, Some(bits));

@@ -135,7 +135,8 @@ impl Plan {
         let mut warnings = Vec::from_iter(Self::collapse_warning(spec, state));
         if let Some(mut account) = self.first_row_account(spec, state) {
             warnings.extend(account.omission_warnings(missing, listed));
-            if spec.accounts_for_targets(self.main().version) {
+            let counted_under = self.row_count_plan().map(|(statistics, _)| statistics.version);
+            if counted_under.is_some_and(|version| spec.accounts_for_targets(version)) {
                 let labels = self.label_counts(state).map(|(labels, _)| labels);
                 warnings.extend(spec.data.target_cell_warnings(&account, labels.as_deref()));
                 spec.data.mute_target_changes(&mut account);
@@ -304,7 +305,7 @@ impl JobSpec {
                 "Rows were not counted, because the job's privacy unit is the agency."
             } else {
                 "Rows were not checked for values that are left out or changed. To count them, set \
-                 data.row_account = true, which needs release 0.5.0 at all parties."
+                 data.row_account = true."
             }
         })
     }
@@ -316,8 +317,7 @@ impl JobSpec {
         let records = if self.data.has_documents() { "windows" } else { "rows" };
         let unit = if self.data.person_column.is_some() { "person" } else { "text" };
         Some(format!(
-            "Only the first {limit} {records} of each {unit} are used. If some have more, set data.row_account = true, \
-             which needs release 0.5.0 at all parties."
+            "Only the first {limit} {records} of each {unit} are used. If some have more, set data.row_account = true."
         ))
     }
 }

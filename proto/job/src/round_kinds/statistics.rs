@@ -33,6 +33,7 @@ impl OperationKind for Statistics {
     /// most `sqrt(3 * features)`. A text of hashed words counts as one feature. Clipping or averaging keeps the contribution of a person or an agency within the same
     /// bound.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
+        let job = &PlanInputs { version: job.statistics_version, ..*job };
         let moments = job.spec.data.numeric_count() * 3;
         let texts = job.spec.data.words().count() as f64;
         let own_shape =
@@ -187,7 +188,8 @@ mod tests {
     fn warnings(records: u64, u: f64) -> Vec<String> {
         let spec = JobSpec::from_toml(JOB).unwrap();
         let plan =
-            Plan::derive(&spec, &[records; 5], Version::WITH_HEADROOM, false, [0; 32]).unwrap();
+            Plan::derive(&spec, &[records; 5], Version::new(9).unwrap().into(), false, [0; 32])
+                .unwrap();
         let operation = plan.for_operation(Operation::Statistics).unwrap();
         let total = 5.0 * records as f64;
         let sum = [total, 0.0, total * u * u].map(|value| (value * operation.scale()) as i64);

@@ -133,7 +133,7 @@ mod tests {
         let codes = vec!["R50".to_owned(), "R21".to_owned()];
         let target = TargetSpec { column: "symptoms".into(), codes, ..TargetSpec::default() };
         spec.data.label = LabelSpec::several(vec![target]);
-        let plan = Plan::derive(&spec, &[10_000; 5], version, false, [0; 32]).unwrap();
+        let plan = Plan::derive(&spec, &[10_000; 5], version.into(), false, [0; 32]).unwrap();
         let (operation, counts) = plan.row_count_plan().unwrap();
         let mut sum = vec![0; counts.count_len()];
         for (outcome, rows) in rows {
@@ -151,11 +151,14 @@ mod tests {
         let unlisted = RowOutcome::changed(Change::Unlisted, RowCause::Target(0));
         let with =
             |version, cells| warnings(version, &[(RowOutcome::USED, 40_000.0), (unlisted, cells)]);
-        let warning = with(Version::EIGHTEEN, 3000.0);
+        let warning = with(Version::new(18).unwrap(), 3000.0);
         assert!(warning.contains("(25 %)") && warning.contains("counts as \"no\""), "{warning}");
-        assert_eq!([with(Version::EIGHTEEN, 1200.0), with(Version::SEVENTEEN, 3000.0)], ["", ""]);
-        assert!(with(Version::SEVENTEEN, 45_000.0).contains("in a list of codes, ignored"));
-        assert_eq!(with(Version::EIGHTEEN, 45_000.0).lines().count(), 1);
+        assert_eq!(
+            [with(Version::new(18).unwrap(), 1200.0), with(Version::new(17).unwrap(), 3000.0)],
+            ["", ""]
+        );
+        assert!(with(Version::new(17).unwrap(), 45_000.0).contains("in a list of codes, ignored"));
+        assert_eq!(with(Version::new(18).unwrap(), 45_000.0).lines().count(), 1);
     }
 
     #[test]
@@ -165,7 +168,7 @@ mod tests {
             (RowOutcome::NO_LABEL, 5000.0),
             (RowOutcome::left_out(Omission::UnusableLabel, RowCause::Target(0)), 3000.0),
         ];
-        let text = warnings(Version::EIGHTEEN, &rows);
+        let text = warnings(Version::new(18).unwrap(), &rows);
         assert!(text.contains("(25 %) were left out, because they have no label"), "{text}");
         assert!(text.contains("(20 %) have a list that cannot be read"), "{text}");
     }

@@ -20,12 +20,10 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
         let declared = vec![10_000; spec.agencies.len()];
         let planned = |version| {
             let version = Version::new(version).unwrap();
-            let plan = Plan::derive(&spec, &declared, version, false, [0; 32]).unwrap();
+            let plan = Plan::derive(&spec, &declared, version.into(), false, [0; 32]).unwrap();
             assert!(plan.epsilon().unwrap().unwrap().epsilon <= spec.privacy.epsilon.unwrap());
             plan.privacy.unwrap()
         };
-        assert_eq!(Version::known_for(&spec, &declared, false, 12), Version::TWELVE);
-        assert_eq!(Version::known_for(&spec, &declared, false, 11), Version::WITH_LOSS_ACCOUNTANT);
         let noise_multiplier = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
         let version_10_multiplier = noise_multiplier(&planned(10));
         [11, 12]
@@ -74,14 +72,10 @@ fn silo_and_noiseless_jobs_get_no_parallel_composition() {
                 serde_json::json!({ "epochs": 1, "batch_size": 8, "learning_rate": 0.25 });
         }
         let spec: JobSpec = serde_json::from_value(spec).unwrap();
-        let plan = Plan::derive(&spec, &[10_000; 5], Version::TWELVE, false, [0; 32]).unwrap();
-        let is_partitioned =
-            plan.privacy.is_some_and(|job| job.releases().any(|r| r.part != Part::All));
-        assert_eq!(
-            Version::known_for(&spec, &[10_000; 5], false, 12) == Version::TWELVE,
-            is_partitioned
-        );
-        is_partitioned
+        let plan =
+            Plan::derive(&spec, &[10_000; 5], Version::new(12).unwrap().into(), false, [0; 32])
+                .unwrap();
+        plan.privacy.is_some_and(|job| job.releases().any(|r| r.part != Part::All))
     };
     assert_eq!(
         ["record", "record-local", "silo", "none"].map(composes_in_parallel),
@@ -122,16 +116,16 @@ fn warnings_keep_the_order_and_words_of_their_manifest_version() {
     (spec.privacy.epsilon, spec.privacy.noise_multiplier) = (None, None);
     let values = vec!["heart".to_owned(), "lung".to_owned()];
     spec.data.features.push(crate::spec::FeatureSpec::Category { column: "ward".into(), values });
-    let warnings = |version| {
-        let plan = Plan::derive(&spec, &[1000; 5], version, false, [0; 32]).unwrap();
+    let warnings = |version: Version| {
+        let plan = Plan::derive(&spec, &[1000; 5], version.into(), false, [0; 32]).unwrap();
         let (operation, counts) = plan.row_count_plan().unwrap();
         let count = (100.0 * counts.account_weight * operation.scale()) as i64;
         let row_counts = Some(vec![count; counts.count_len()]);
         let state = ModelState { row_counts, ..job.initial_state() };
         plan.row_warnings(&spec, &state, DeclaredCounts::Exact)
     };
-    assert!(warnings(Version::FOURTEEN)[0].contains("the lines are malformed"));
-    assert!(warnings(Version::FIFTEEN)[0].contains("is missing"));
+    assert!(warnings(Version::new(14).unwrap())[0].contains("the lines are malformed"));
+    assert!(warnings(Version::new(15).unwrap())[0].contains("is missing"));
     let blames_card = |version| warnings(version).concat().contains("Add the value to the dataset");
-    assert!(blames_card(Version::SIXTEEN) && !blames_card(Version::SEVENTEEN));
+    assert!(blames_card(Version::new(16).unwrap()) && !blames_card(Version::new(17).unwrap()));
 }

@@ -46,7 +46,7 @@ pub struct EvaluationSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_record: Option<bool>,
     /// Whether each evaluation also measures by how much the loss differs from that of the model that the job starts
-    /// from. That takes a third of the evaluation's budget, or none with `per_record`. With `defaults = 3`, it is true
+    /// from. That takes a third of the evaluation's budget, or none with `per_record`. It is true
     /// by default for a job that continues another or starts from trained tensors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub score_start: Option<bool>,

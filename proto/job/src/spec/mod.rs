@@ -22,7 +22,6 @@ pub mod stage;
 pub(crate) mod training;
 mod trees;
 mod uses;
-pub(crate) mod version;
 mod written;
 
 use schemars::JsonSchema;
@@ -75,8 +74,7 @@ pub use training::algorithm::Preset;
 pub use training::strategy::StrategySpec;
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
-pub use version::{Party, describe_lost_defaults};
-pub use written::{Edition, WrittenJob};
+pub use written::WrittenJob;
 
 /// Assumed records per agency until the declared counts are known.
 pub const PLACEHOLDER_RECORDS: u64 = 10_000;
@@ -124,9 +122,8 @@ pub struct JobSpec {
     /// drafts have `"auto"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passes: Option<recipe::Passes>,
-    /// The edition of the rules for omitted settings. With 3, which drafts have, the passes fall as the records grow. From
-    /// 2 on, stating a default's own value changes nothing. A file without this key has edition 1, in which a stated
-    /// learning rate or clip norm turns other defaults off.
+    /// Optional, and any of 1 to 3 means the same, because there is one set of defaults. A saved job states every setting, and
+    /// gets defaults only if it has this key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<u32>,
     /// How rows become features and a label.
@@ -156,9 +153,8 @@ pub struct JobSpec {
     /// The author's text for the model card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<CardSpec>,
-    /// Secure aggregation thresholds. If the whole section is omitted, or with `defaults = 2` or 3, a fifth of the agencies may
-    /// collude, and a fifth (but at least one agency) may drop out of a round. With more than 128 agencies,
-    /// only a tenth may then drop out.
+    /// Secure aggregation thresholds. By default, a fifth of the agencies may collude, and a fifth (but at least one agency) may
+    /// drop out of a round. With more than 128 agencies, only a tenth may drop out.
     #[serde(default = "SecureAggregationSpec::usual")]
     pub secure_aggregation: SecureAggregationSpec,
     /// The query, for a job without a model; see [`JobSpec::from_query`].
@@ -221,13 +217,30 @@ impl JobSpec {
     }
 
     /// Returns how many records a training job takes from the start of each person's rows or of each text, if it drops
-    /// the others, as all jobs did before manifest version 14.
+    /// the others, as a job without `data.row_account` does.
     pub(crate) fn first_records_limit(&self) -> Option<u32> {
         let groups_windows = self.data.has_documents()
             && self.privacy.mode.is_private()
             && self.unit() == Unit::Record;
         let limit = self.data.person_limit().or(groups_windows.then_some(MAX_RECORDS_PER_PERSON));
         limit.filter(|_| !self.data.row_account && !self.is_query())
+    }
+
+    /// Whether the job holds out some of its records, but not all.
+    #[must_use]
+    pub fn splits_records(&self) -> bool {
+        self.evaluation.is_some_and(|evaluation| evaluation.holdout < 1.0)
+    }
+
+    /// Whether a job with differential privacy holds out privacy units. If the unit is a whole agency, each agency contributes
+    /// to every sum, so there is no such split.
+    pub(crate) fn has_holdout_split(&self) -> bool {
+        self.privacy.mode.is_private() && self.evaluation.is_some() && self.unit() != Unit::Silo
+    }
+
+    /// Whether a private job trains on some of its privacy units and evaluates on the others.
+    pub(crate) fn has_two_parts(&self) -> bool {
+        self.has_holdout_split() && !self.only_evaluates()
     }
 
     /// Whether the first round measures statistics of the columns, as a job that starts from scratch needs them.

@@ -6,7 +6,6 @@ use tributary_dp::{Compact, NoiseScope, Wording};
 
 use super::{ErrorCollector, SpecError, require};
 use crate::serde_defaults::not_given;
-use crate::version::legacy;
 
 /// The privacy unit and threat model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -62,15 +61,7 @@ impl PrivacyMode {
 
     /// Describes the guarantee in the wording of a job's model card.
     pub fn guarantee_in(self, wording: Wording) -> &'static str {
-        let legacy = match self {
-            Self::Record => legacy::RECORD_GUARANTEE,
-            Self::Person => legacy::PERSON_GUARANTEE,
-            Self::RecordLocal => legacy::RECORD_LOCAL_GUARANTEE,
-            Self::Silo => legacy::SILO_GUARANTEE,
-            Self::Central => legacy::CENTRAL_GUARANTEE,
-            Self::None => legacy::NONE_GUARANTEE,
-        };
-        wording.pick(self.guarantee(), legacy)
+        wording.pick(self.guarantee(), self.legacy_guarantee())
     }
 
     /// Describes the guarantee in a sentence. Model cards store this text, so never reword it.
@@ -138,7 +129,7 @@ pub struct PrivacySpec {
     pub statistics_noise_multiplier: f64,
     /// Adaptive clipping. The clip norm starts at `clip_norm` and then tracks a quantile of the privacy units' gradient
     /// or update norms. Mode `none` allows only `{ quantile = 1.0 }`, which raises the clip norm after every round that
-    /// clips a gradient. That is the default of a custom network with `defaults = 2` or 3.
+    /// clips a gradient. That is the default of a custom network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adaptive_clip: Option<AdaptiveClip>,
     /// Compact encoding (`compact = { resolution = 4 }`), which sends fewer bits per parameter at the cost of slightly
@@ -146,7 +137,7 @@ pub struct PrivacySpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compact: Option<Compact>,
     /// Whether a large `epsilon` (above 25 at a delta of 1e-6) gets the least noise that meets it. Otherwise the job gets up to
-    /// twice as much. It is the default for such an epsilon in a job that omits any setting, and needs manifest version 18.
+    /// twice as much. It is the default for such an epsilon.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub least_noise: bool,
 }

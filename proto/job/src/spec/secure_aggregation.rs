@@ -2,11 +2,10 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tributary_secagg::{MAX_COMPLETE_GRAPH, ParameterError, Thresholds};
+use tributary_secagg::{MAX_COMPLETE_GRAPH, Thresholds};
 
 use super::{ErrorCollector, SpecError};
 use crate::serde_defaults::is_default;
-use crate::version::Version;
 
 /// Maximum number of attempts per round.
 pub const MAX_ATTEMPTS: u16 = 16;
@@ -25,14 +24,12 @@ pub struct SecureAggregationSpec {
     /// colluding agency is assumed, even if this is 0.
     pub corrupt_fraction: f64,
     /// Fraction of the job's agencies that may drop out of a round (delta in the protocol, unrelated to
-    /// `privacy.delta`). If this section is present but omits the setting, the default is 0.2, or 0.1 if the protocol
-    /// cannot tolerate 0.2 with that many agencies (above about 360 agencies with `corrupt_fraction = 0.2`).
+    /// `privacy.delta`).
     /// Statistical analyses and jobs in privacy mode "none" ignore this setting, because each of their sums must
     /// include every agency.
     pub dropout_fraction: f64,
     /// Minimum number of agencies that a sum must include before it may be unmasked. The effective minimum is the
-    /// larger of this value and the threshold derived from `corrupt_fraction` and `dropout_fraction`. If a private training job
-    /// with three or four agencies omits this setting, its omitted thresholds are those of a job without this section.
+    /// larger of this value and the threshold derived from `corrupt_fraction` and `dropout_fraction`.
     pub min_survivors: u16,
     /// Maximum number of attempts per round, including the first, before the job stops. In a training job at real agencies,
     /// an attempt that costs no privacy budget and fails for a temporary reason does not count.
@@ -101,42 +98,9 @@ impl SecureAggregationSpec {
         }
     }
 
-    /// Reserves budget for spare attempts and always calibrates the noise for dropouts, as manifest version 12 does.
-    /// This section then does not require a later version.
-    pub fn keep_attempts_of_version_12(&mut self) {
-        (self.reserve_spare_attempts, self.always_allow_dropouts) = (true, true);
-    }
-
-    /// Returns the section as a manifest of this version stores it. Versions before 13 lack `reserve_spare_attempts`
-    /// and `always_allow_dropouts`, and behave as if both were set.
-    #[must_use]
-    pub fn for_version(&self, version: Version) -> Self {
-        if version.adapts_attempts() {
-            return self.clone();
-        }
-        Self { reserve_spare_attempts: false, always_allow_dropouts: false, ..self.clone() }
-    }
-
-    /// Whether the section allows empty rounds (training rounds that are not repeated after a charged attempt failed),
-    /// or noise calibrated for a cohort without dropouts. Both need manifest version 13.
-    pub(crate) fn adapts_attempts(&self) -> bool {
-        !(self.reserve_spare_attempts && self.always_allow_dropouts)
-    }
-
     /// The defaults of [`Self::for_agencies`] for five agencies, used by serde and the settings reference.
     pub(super) fn usual() -> Self {
         Self::for_agencies(5)
-    }
-
-    /// Lowers `dropout_fraction` to `SPARSE_DROPOUT` if no masking graph for this many agencies tolerates the current
-    /// fraction.
-    pub(super) fn fit_dropouts(&mut self, agencies: usize) {
-        let solve = |n| {
-            Thresholds::solve(n, self.corrupt_fraction, self.dropout_fraction, self.min_survivors)
-        };
-        if let Ok(Err(ParameterError::NoGraph { .. })) = u16::try_from(agencies).map(solve) {
-            self.dropout_fraction = SPARSE_DROPOUT;
-        }
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {

@@ -191,17 +191,16 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_job_of_version_15_skips_missing_targets() {
+    fn only_a_new_job_skips_missing_targets() {
         let text = forecast().0.to_full_toml().unwrap().replace("clip_norm = 1.0\n", "");
-        let mut job = WrittenJob::from_toml(&text).unwrap();
+        let job = WrittenJob::from_toml(&text).unwrap();
         let imputed = |job: &WrittenJob| job.resolve(&[1000; 3]).imputed_target_mask();
         assert_eq!(imputed(&job), [false; 3]);
         let before_counting = job.outline_for_reading();
         assert_eq!(before_counting.imputed_target_mask(), [false; 3]);
         let mut continued = job.clone();
         continued.inherit_split_from(Some(&job.data));
-        job.limit_version(crate::Version::OF_RELEASE_0_5);
-        assert_eq!([imputed(&job), imputed(&continued)], [[false, true, true]; 2]);
+        assert_eq!(imputed(&continued), [false, true, true]);
         let mut toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         toy.data.skip_missing_targets = true;
         assert!(toy.validate().unwrap_err().to_string().contains("data.skip_missing_targets"));

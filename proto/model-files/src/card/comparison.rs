@@ -1,7 +1,7 @@
 //! Compares several models by the cards of the jobs that evaluated them, as `tributary evaluate` prints them.
 //!
-//! A job that scored two models has measured their differences itself. Models that no job can score together, for example because
-//! an agency has an older release, have a job each, and their values are subtracted.
+//! A job that scored two models has measured their differences itself. Models that no job can score together have a job
+//! each, and their values are subtracted.
 
 use std::fmt;
 

@@ -13,7 +13,7 @@ use tributary_job::spec::PrivacyMode;
 use tributary_job::{EvaluationPoint, ModelSelection};
 use tributary_job::{Job, LabelScale, ModelState, Normalisation};
 
-use crate::legacy;
+use crate::stored;
 
 /// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a metric.
 const MEAN_SQUARED_ERROR: &str = "mean_squared_error";
@@ -132,11 +132,11 @@ pub(super) fn figures_of(
         figure(
             "bits_per_token",
             wording
-                .pick("bits per token; each window's mean is clipped at 11.5", legacy::BITS_UNIT),
+                .pick("bits per token; each window's mean is clipped at 11.5", stored::BITS_UNIT),
             wording.pick(
                 "maximum variance of a window's loss with this mean (Bhatia and Davis 2000), \
                  treating each window as one observation, plus the noise variance; conservative",
-                legacy::BITS_METHOD,
+                stored::BITS_METHOD,
             ),
             (nats_to_bits(&losses.0), nats_to_bits(&losses.1)),
         )
@@ -145,34 +145,34 @@ pub(super) fn figures_of(
             MEAN_SQUARED_ERROR,
             wording.pick(
                 "squared units of the scaled targets; each record's mean is clipped at 8",
-                legacy::SCALED_ERROR_UNIT,
+                stored::SCALED_ERROR_UNIT,
             ),
             wording.pick(
                 "maximum variance of an error between 0 and 8 with this mean (Bhatia and Davis \
                  2000), plus the noise variance; conservative",
-                legacy::SCALED_ERROR_METHOD,
+                stored::SCALED_ERROR_METHOD,
             ),
             losses,
         )
     } else {
         figure(
             "log_loss",
-            wording.pick("nats per record; each loss is clipped at 8", legacy::LOG_LOSS_UNIT),
+            wording.pick("nats per record; each loss is clipped at 8", stored::LOG_LOSS_UNIT),
             wording.pick(
                 "maximum variance of a loss between 0 and 8 with this mean (Bhatia and Davis \
                  2000), plus the noise variance; conservative",
-                legacy::LOG_LOSS_METHOD,
+                stored::LOG_LOSS_METHOD,
             ),
             losses,
         )
     };
     let perplexity = is_language_model.then(|| {
         let method = wording
-            .pick("transformed from the interval of bits per token", legacy::PERPLEXITY_METHOD);
+            .pick("transformed from the interval of bits per token", stored::PERPLEXITY_METHOD);
         let intervals = (perplexity(&losses.0), perplexity(&losses.1));
         figure(
             "perplexity",
-            wording.pick("effective number of equally likely tokens", legacy::PERPLEXITY_UNIT),
+            wording.pick("effective number of equally likely tokens", stored::PERPLEXITY_UNIT),
             method,
             intervals,
         )
@@ -181,7 +181,7 @@ pub(super) fn figures_of(
     let accuracy = pointwise.accuracy.zip(simultaneous.accuracy).map(|intervals| {
         let method = wording.pick(
             "adjusted binomial interval (Agresti and Coull 1998), plus the noise variance",
-            legacy::ACCURACY_METHOD,
+            stored::ACCURACY_METHOD,
         );
         figure("accuracy", unit, method, intervals)
     });
@@ -192,7 +192,7 @@ pub(super) fn figures_of(
         }
         let method = wording.pick(
             "Hanley and McNeil 1982 on binned scores, with noise propagated by the delta method",
-            legacy::AUC_METHOD,
+            stored::AUC_METHOD,
         );
         figure("auc", "probability", method, intervals)
     });
@@ -201,7 +201,7 @@ pub(super) fn figures_of(
             let method = wording.pick(
                 "bound on noise and sampling error (triangle inequality); a lower limit of 0 \
                  means that the measured error may be noise alone",
-                legacy::CALIBRATION_METHOD,
+                stored::CALIBRATION_METHOD,
             );
             figure("calibration_error", "probability", method, intervals)
         });

@@ -37,7 +37,7 @@ use tributary_job::spec::PrivacyMode;
 use tributary_job::{DeclaredCounts, Job, JobSpec, ModelState, Operation, Wording};
 
 use crate::export::ExportError;
-use crate::legacy;
+use crate::stored;
 
 pub use base::Base;
 pub(crate) use base::base_origin;
@@ -328,7 +328,7 @@ impl ModelCard {
         let author = spec.card.clone().unwrap_or_default();
         let named = manifest.roster.iter().map(|r| (r.agency.clone(), r.declared_records));
         Ok(Self {
-            format: wording.pick(FORMAT, legacy::CARD_FORMAT).into(),
+            format: wording.pick(FORMAT, stored::CARD_FORMAT).into(),
             job_hash: job.hash().to_string(),
             job: spec.name.clone(),
             description: spec.description.clone(),
@@ -383,7 +383,7 @@ impl ModelCard {
 
     /// Returns the wording version (standard or legacy) of the card and of the documents that are generated from it.
     pub(crate) fn wording(&self) -> Wording {
-        if self.format == legacy::CARD_FORMAT { Wording::Legacy } else { Wording::Standard }
+        if self.format == stored::CARD_FORMAT { Wording::Legacy } else { Wording::Standard }
     }
 
     /// Returns the text for [`Self::warning`] if the job was simulated.
@@ -392,7 +392,7 @@ impl ModelCard {
         self.wording().pick(
             "This model comes from a simulation. Any noise was generated from a public seed, so \
              none of the outputs are protected.",
-            legacy::SIMULATION_WARNING,
+            stored::SIMULATION_WARNING,
         )
     }
 
@@ -501,14 +501,14 @@ fn label(spec: &JobSpec, wording: Wording) -> String {
     let data = &spec.data;
     match &data.text {
         Some(text) if data.is_language_model() && text.masked => {
-            wording.pick("masked tokens", legacy::MASKED_TOKENS).to_owned()
+            wording.pick("masked tokens", stored::MASKED_TOKENS).to_owned()
         }
         Some(_) if data.is_language_model() => "the next token".to_owned(),
         _ if !data.targets_are_features() => data.label.name(),
         _ if columns(spec, true).next().is_some() => {
             columns(spec, true).collect::<Vec<_>>().join(", ")
         }
-        _ => wording.pick("its own inputs", legacy::OWN_INPUTS).to_owned(),
+        _ => wording.pick("its own inputs", stored::OWN_INPUTS).to_owned(),
     }
 }
 

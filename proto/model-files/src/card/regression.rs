@@ -4,7 +4,7 @@ use tributary_job::evaluation::{EvaluationMetrics, Interval, RegressionMetrics};
 use tributary_job::{JobSpec, LabelRange, Normalisation, Wording};
 
 use super::figure::{Figure, figure};
-use crate::legacy;
+use crate::stored;
 
 /// Converts an evaluation to the label's unit. Empty unless the label is a number or a count. A metric that the
 /// evaluation lacks is omitted. `pointwise` and `simultaneous` hold the same metrics, with confidence intervals that
@@ -22,14 +22,14 @@ pub(super) fn figures(
             "explained_deviance",
             MEAN_DEVIANCE,
             "deviance",
-            wording.pick("twice the log-likelihood ratio in nats", legacy::DEVIANCE_UNIT),
+            wording.pick("twice the log-likelihood ratio in nats", stored::DEVIANCE_UNIT),
         ]
     } else {
         [
             "r_squared",
             "mean_squared_error",
             "variance",
-            wording.pick("squared units of the label", legacy::SQUARED_ERROR_UNIT),
+            wording.pick("squared units of the label", stored::SQUARED_ERROR_UNIT),
         ]
     };
     // `misses` contains the regression metrics: the mean absolute error, and R squared or (for counts) the explained
@@ -47,7 +47,7 @@ pub(super) fn figures(
             wording.pick(
                 "maximum variances of the model's and the baseline's errors with these means, \
                  assuming worst-case correlation, plus the noise variance; conservative",
-                legacy::EXPLAINED_METHOD,
+                stored::EXPLAINED_METHOD,
             ),
             intervals,
         )
@@ -58,12 +58,12 @@ pub(super) fn figures(
             "mean_absolute_error",
             &wording.pick(
                 format!("unit of {column}; each error is clipped at 4 standard deviations"),
-                legacy::absolute_error_unit(column),
+                stored::absolute_error_unit(column),
             ),
             wording.pick(
                 "adjusted binomial interval (Agresti and Coull 1998), which is the worst case, \
                  plus the noise variance",
-                legacy::ABSOLUTE_ERROR_METHOD,
+                stored::ABSOLUTE_ERROR_METHOD,
             ),
             (absolute(pointwise), absolute(simultaneous)),
         )
@@ -77,12 +77,12 @@ pub(super) fn figures(
         loss,
         &wording.pick(
             format!("{unit}; each loss is clipped at 16 times the label's {reference}"),
-            legacy::regression_loss_unit(unit),
+            stored::regression_loss_unit(unit),
         ),
         wording.pick(
             "maximum variance of an error with this mean (Bhatia and Davis 2000), plus the noise \
              variance; conservative",
-            legacy::REGRESSION_LOSS_METHOD,
+            stored::REGRESSION_LOSS_METHOD,
         ),
         losses,
     );

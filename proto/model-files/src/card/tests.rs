@@ -238,7 +238,12 @@ fn card_lists_personalised_tensors() {
 
 #[test]
 fn card_of_a_continued_model_warns_that_privacy_costs_add_up() {
-    let start = Start { job: "ab".repeat(32), state_hash: "cd".repeat(32), stages: Vec::new() };
+    let start = Start {
+        job: "ab".repeat(32),
+        state_hash: "cd".repeat(32),
+        stages: Vec::new(),
+        statistics_version: None,
+    };
     let job = Job::new(Manifest { start: Some(start), ..manifest(JOB) }).unwrap();
     let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     let page = card.to_string();

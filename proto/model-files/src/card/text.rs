@@ -9,7 +9,7 @@ use tributary_render::{Section, Table, Text, escape_markdown};
 
 use super::metrics::{format_with_margin, nats_to_bits};
 use super::{CardCalibration, Figure, JSON, ModelCard, Origin, Quality};
-use crate::legacy;
+use crate::stored;
 
 /// Formats an evaluation's metric cells; `None` if the evaluation has no usable result.
 type CellFormatter = fn(&EvaluationMetrics) -> Option<Vec<String>>;
@@ -28,16 +28,16 @@ pub(super) fn describe_choice(plan: &Plan, choice: &ModelSelection, wording: Wor
                     "the model with the best {metric}, from the {position} evaluation; \
                     evaluations are noisy, so another model may be equally good"
                 ),
-                legacy::best_model(metric, &position),
+                stored::best_model(metric, &position),
             )
         }
         (Some(_), None) => wording
             .pick(
                 "the final model, because no evaluation had a usable result",
-                legacy::FINAL_MODEL_BY_DEFAULT,
+                stored::FINAL_MODEL_BY_DEFAULT,
             )
             .to_owned(),
-        (None, _) => wording.pick("the final model", legacy::FINAL_MODEL).to_owned(),
+        (None, _) => wording.pick("the final model", stored::FINAL_MODEL).to_owned(),
     }
 }
 
@@ -61,7 +61,7 @@ impl ModelCard {
     }
 
     fn sections_in(&self, wording: Wording) -> Vec<Section> {
-        let unspecified = wording.pick("Not specified in the job.", legacy::UNSPECIFIED);
+        let unspecified = wording.pick("Not specified in the job.", stored::UNSPECIFIED);
         let author_section = |title: &str, text: &Option<String>| {
             Section::new(title).paragraph(text.as_deref().unwrap_or(unspecified))
         };
@@ -70,7 +70,7 @@ impl ModelCard {
         let unmeasured = wording.pick(
             "Not measured on the agencies' records, or the result was indistinguishable from \
              noise.",
-            legacy::NOT_MEASURED,
+            stored::NOT_MEASURED,
         );
         let quality = self.quality.as_ref().map(|quality| self.quality_section(quality, wording));
         let before = [
@@ -112,11 +112,11 @@ impl ModelCard {
                      new agency initialises them from the job's seed",
                     names.join(", ")
                 ),
-                legacy::personalised_tensors(names),
+                stored::personalised_tensors(names),
             )),
         };
         let early_stop = if training.stopped_early {
-            wording.pick("; stopped early based on the evaluations", legacy::STOPPED_EARLY)
+            wording.pick("; stopped early based on the evaluations", stored::STOPPED_EARLY)
         } else {
             ""
         };
@@ -129,16 +129,16 @@ impl ModelCard {
         let size = details.describe_size(model.parameters);
         let facts = [
             ("family", Text::from_markdown(format!("{}, {size}", model.family))),
-            (wording.pick("personalised tensors", legacy::PERSONALISED), personal),
-            (wording.pick("inputs", legacy::INPUTS), Text::from(model.inputs.join(", "))),
+            (wording.pick("personalised tensors", stored::PERSONALISED), personal),
+            (wording.pick("inputs", stored::INPUTS), Text::from(model.inputs.join(", "))),
             ("predicts", Text::from(&model.label)),
             ("trained", Text::from(trained)),
             (
-                wording.pick("continued from", legacy::CONTINUED_FROM),
+                wording.pick("continued from", stored::CONTINUED_FROM),
                 Text::from_markdown(predecessor.unwrap_or_default()),
             ),
             (
-                wording.pick("model selection", legacy::SELECTION),
+                wording.pick("model selection", stored::SELECTION),
                 Text::from_markdown(&training.choice),
             ),
             ("job", Text::from_markdown(format!("`{}`", self.job_hash))),
@@ -163,7 +163,7 @@ impl ModelCard {
                  standard deviation of {:.1} {record_unit}. Intervals are 95 % confidence intervals.",
                 quality.records, quality.noise
             ),
-            legacy::quality_intro(
+            stored::quality_intro(
                 quality.records,
                 quality.measured_after,
                 quality.noise,
@@ -175,7 +175,7 @@ impl ModelCard {
         } else {
             wording.pick(
                 "Each agency evaluated the model with its own personalised tensors.",
-                legacy::PERSONALISED_EVALUATION,
+                stored::PERSONALISED_EVALUATION,
             )
         };
         let unmeasured_note = if quality.of_released {
@@ -184,19 +184,19 @@ impl ModelCard {
             wording.pick(
                 "**The released model was not measured**: training continued after this \
                  evaluation.",
-                legacy::RELEASED_NOT_MEASURED,
+                stored::RELEASED_NOT_MEASURED,
             )
         };
         let has_several_evaluations = quality.readings > 1;
         let optional_cell = |text: &str| has_several_evaluations.then(|| text.to_owned());
-        let headings = [wording.pick("metric", legacy::METRIC), "value", "95 % interval"]
+        let headings = [wording.pick("metric", stored::METRIC), "value", "95 % interval"]
             .into_iter()
             .map(str::to_owned);
         let headings = headings.chain(optional_cell(
-            wording.pick("simultaneous interval", legacy::SIMULTANEOUS_INTERVAL),
+            wording.pick("simultaneous interval", stored::SIMULTANEOUS_INTERVAL),
         ));
         let headings: Vec<String> = headings
-            .chain(["unit", wording.pick("interval method", legacy::METHOD)].map(str::to_owned))
+            .chain(["unit", wording.pick("interval method", stored::METHOD)].map(str::to_owned))
             .collect();
         let row = |figure: &Figure| {
             let Figure { name, unit, interval, among_all, method } = figure;
@@ -212,7 +212,7 @@ impl ModelCard {
                      selection.",
                     quality.readings
                 ),
-                legacy::simultaneous_intervals(quality.readings),
+                stored::simultaneous_intervals(quality.readings),
             )
         } else {
             String::new()
@@ -223,7 +223,7 @@ impl ModelCard {
                     "\nSelecting the best of several noisy evaluations gives an optimistic \
                     estimate. The expected bias in {metric} is at most {amount:.4}."
                 ),
-                legacy::selection_bias(metric, *amount),
+                stored::selection_bias(metric, *amount),
             );
         }
         let pooling_note = quality.largest_agency_percent.map(|percent| {
@@ -272,7 +272,7 @@ impl ModelCard {
             });
         }
         if self.model.tokens {
-            let loss = wording.pick("bits per token", legacy::BITS_PER_TOKEN);
+            let loss = wording.pick("bits per token", stored::BITS_PER_TOKEN);
             let is_per_record = self.quality.as_ref().is_some_and(|q| q.counted.is_some());
             (
                 vec![if is_per_record { "records" } else { "windows" }, "accuracy", loss, "AUC"],
@@ -305,7 +305,7 @@ impl ModelCard {
                     [format!("{records:.0}")].into_iter().chain(figures).collect()
                 }
                 None => {
-                    vec![wording.pick("too noisy to report", legacy::NO_USABLE_RESULT).to_owned()]
+                    vec![wording.pick("too noisy to report", stored::NO_USABLE_RESULT).to_owned()]
                 }
             };
             [point.trained.to_string()].into_iter().chain(cells).collect::<Vec<String>>()
@@ -337,7 +337,7 @@ impl ModelCard {
         let fairness = match privacy.comparisons {
             0 => String::new(),
             count => {
-                wording.pick(format!(", {count} for fairness"), legacy::fairness_attempts(count))
+                wording.pick(format!(", {count} for fairness"), stored::fairness_attempts(count))
             }
         };
         let cost = wording.pick(
@@ -350,7 +350,7 @@ impl ModelCard {
                  recomputed.",
                 privacy.delta, privacy.unit
             ),
-            legacy::privacy_cost(
+            stored::privacy_cost(
                 epsilon,
                 privacy.delta,
                 &privacy.unit,
@@ -365,7 +365,7 @@ impl ModelCard {
                     of job `{job}`. For data used in both jobs, that job's releases also count, \
                     and the privacy costs add up."
                 ),
-                legacy::composition_note(job),
+                stored::composition_note(job),
             )
         });
         section
@@ -379,11 +379,11 @@ impl ModelCard {
             0 => String::new(),
             minimum => wording.pick(
                 format!("; every unmasked sum included at least {minimum} agencies"),
-                legacy::minimum_survivors(minimum),
+                stored::minimum_survivors(minimum),
             ),
         };
         let unnamed = if silos.named.is_empty() {
-            wording.pick("\nThe job does not permit naming the agencies.", legacy::AGENCIES_UNNAMED)
+            wording.pick("\nThe job does not permit naming the agencies.", stored::AGENCIES_UNNAMED)
         } else {
             ""
         };
@@ -393,7 +393,7 @@ impl ModelCard {
                  total{minimum_note}.{unnamed}",
                 silos.agencies, silos.declared_records
             ),
-            legacy::data_intro(silos.agencies, silos.declared_records, &minimum_note, unnamed),
+            stored::data_intro(silos.agencies, silos.declared_records, &minimum_note, unnamed),
         );
         let table = Table::new_numeric("Agencies", ["agency", "declared records"]);
         let rows = silos.named.iter().map(|(name, records)| [name.clone(), records.to_string()]);
@@ -412,14 +412,14 @@ impl ModelCard {
             none if none.is_empty() => none,
             terms => wording.pick(
                 format!("The model inherits the datasets' terms of use: {terms}."),
-                legacy::inherited_terms(&terms),
+                stored::inherited_terms(&terms),
             ),
         };
         let marked = match &markings[..] {
             [] => String::new(),
             markings => wording.pick(
                 format!("The datasets are marked {}.", markings.join("; ")),
-                legacy::markings(markings),
+                stored::markings(markings),
             ),
         };
         let withdrawal_note = match &withdrawn[..] {
@@ -430,7 +430,7 @@ impl ModelCard {
                      them, but removing their influence requires retraining the model.",
                     escape_markdown(&dates.join(", "))
                 ),
-                legacy::withdrawal_note(dates),
+                stored::withdrawal_note(dates),
             ),
         };
         section.paragraph(terms).paragraph(marked).paragraph(Text::from_markdown(withdrawal_note))
@@ -438,7 +438,7 @@ impl ModelCard {
 }
 
 fn verification_section(wording: Wording) -> Section {
-    Section::new(wording.pick("Verification", legacy::VERIFICATION))
+    Section::new(wording.pick("Verification", stored::VERIFICATION))
         .paragraph(Text::from_markdown(wording.pick(
             format!(
                 "Every number on this card is derived from the job's evidence (`tributary job \
@@ -446,16 +446,16 @@ fn verification_section(wording: Wording) -> Section {
                 `model.safetensors` and `{}` in the evidence folder and run:",
                 JSON
             ),
-            legacy::verification_intro(JSON),
+            stored::verification_intro(JSON),
         )))
         .command(
-            wording.pick("tributary model verify --run EVIDENCE", legacy::VERIFICATION_COMMAND),
+            wording.pick("tributary model verify --run EVIDENCE", stored::VERIFICATION_COMMAND),
         )
         .paragraph(wording.pick(
             "This command recomputes every model state, the best evaluation and the stopping \
              decision from the sums, and checks the model and this card against them. Also \
              compare the job's hash with the one that the agencies approved.",
-            legacy::VERIFICATION_EFFECT,
+            stored::VERIFICATION_EFFECT,
         ))
 }
 

@@ -9,7 +9,7 @@ use tributary_job::spec::printable;
 
 use super::lineage::{DatasetUse, Lineage};
 use crate::card::{Fairness, ModelCard};
-use crate::legacy;
+use crate::stored;
 
 /// The model's `bom-ref`.
 const MODEL: &str = "model";
@@ -80,11 +80,11 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
     if quality.is_some_and(|quality| !quality.of_released) {
         limits.push(wording.pick(
             "The metrics are from an earlier round: the released model was not measured.",
-            legacy::METRICS_OF_EARLIER_ROUND,
+            stored::METRICS_OF_EARLIER_ROUND,
         ));
     }
     let privacy_risk =
-        wording.pick("Disclosure of information about the training records", legacy::PRIVACY_RISK);
+        wording.pick("Disclosure of information about the training records", stored::PRIVACY_RISK);
     let mut considerations = json!({
         "ethicalConsiderations": [{
             "name": privacy_risk,
@@ -228,7 +228,7 @@ fn governance(used: &DatasetUse, wording: Wording) -> Value {
     let custodian = match &used.together {
         Some(merged) => wording.pick(
             format!("{} agencies, which the job does not permit naming", merged.agencies),
-            legacy::unnamed_custodians(merged.agencies),
+            stored::unnamed_custodians(merged.agencies),
         ),
         None => used.agency.clone(),
     };

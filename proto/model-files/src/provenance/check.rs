@@ -230,7 +230,7 @@ impl ReleaseChecker<'_> {
 
     fn check_card(&mut self, lineage: &Lineage, card: &ModelCard, same_documents_version: bool) {
         let is_supported =
-            [card::FORMAT, crate::legacy::CARD_FORMAT].contains(&card.format.as_str());
+            [card::FORMAT, crate::stored::CARD_FORMAT].contains(&card.format.as_str());
         self.require(is_supported, card::JSON, "has a format that this software does not support");
         let predecessor = lineage.continued_job();
         let matches =

@@ -26,7 +26,8 @@ use tributary_wire::v1::{
     WaiveModelRequest,
 };
 use tributary_wire::v1::{
-    ChangeProjectReply, ChangeProjectRequest, ListProjectsRequest, ProjectReport,
+    ChangeProjectReply, ChangeProjectRequest, ListProjectsRequest, ProjectReport, VersionReply,
+    VersionRequest,
 };
 use tributary_wire::v1::{
     EnrolReply, EnrolRequest, NodeFrame, RenewReply, RenewRequest, ServerFrame,
@@ -361,6 +362,9 @@ impl Control for StubControl {
     type FetchReleaseStream = ReceiverStream<Result<FileChunk, Status>>;
 
     async fn request_access(&self, _: Request<AccessRequest>) -> StubResult<AccessReply> {
+        stub_reply()
+    }
+    async fn show_version(&self, _: Request<VersionRequest>) -> StubResult<VersionReply> {
         stub_reply()
     }
     async fn list_projects(

@@ -1,7 +1,7 @@
 //! Control messages for the dataset catalogue and for studies (data access requests).
 
 use super::{read_notes, write_notes};
-use crate::capabilities::{Capabilities, Capability};
+use crate::capabilities::Capabilities;
 use crate::error::WireError;
 use crate::fields::{array, bounded, optional};
 use crate::limits::{MAX_CARD_BYTES, MAX_LIMITS_BYTES, MAX_STUDY_BYTES};
@@ -76,7 +76,7 @@ pub struct CatalogueEntry {
     pub card: Option<(Vec<u8>, [u8; 64])>,
     /// Whether the agency's node is known to be disconnected.
     pub away: bool,
-    /// The newest manifest version that the agency's node and the aggregator support; 0 if it is not reported.
+    /// The newest manifest version that the agency's node supports.
     pub manifest_version: u32,
     /// The policy limits that the agency publishes for the dataset, as JSON.
     pub limits: Option<Vec<u8>>,
@@ -88,9 +88,6 @@ impl TryFrom<v1::CatalogueEntry> for CatalogueEntry {
     type Error = WireError;
 
     fn try_from(m: v1::CatalogueEntry) -> Result<Self, WireError> {
-        // Releases 0.5.0 and 0.6.0 report a node's version even if they cannot run it themselves.
-        let released_limit = if m.has_version_15 { 15 } else { 14 };
-        let is_shared = Capabilities::from_names(&m.capabilities).has(Capability::SharedVersions);
         let card = optional("catalogue.card", m.card, MAX_CARD_BYTES)?;
         let untrusted =
             m.untrusted.into_iter().map(|name| AgencyName::parse("catalogue.untrusted", name));
@@ -104,11 +101,7 @@ impl TryFrom<v1::CatalogueEntry> for CatalogueEntry {
                 None => None,
             },
             away: m.away,
-            manifest_version: m.manifest_version.min(if is_shared {
-                u32::MAX
-            } else {
-                released_limit
-            }),
+            manifest_version: m.manifest_version,
             limits: optional("catalogue.limits", m.limits, MAX_LIMITS_BYTES)?,
             untrusted: untrusted.collect::<Result<_, _>>()?,
         })
@@ -130,8 +123,6 @@ impl From<CatalogueEntry> for v1::CatalogueEntry {
             signature,
             away: m.away,
             manifest_version: m.manifest_version,
-            has_version_15: true,
-            capabilities: Capabilities::own().names(),
             limits: m.limits.unwrap_or_default(),
             untrusted: m.untrusted.into_iter().map(Into::into).collect(),
         }

@@ -55,11 +55,8 @@ pub struct SubmitJob {
     pub job_toml: String,
     /// A finished job whose model this job continues to train.
     pub from_job: Option<JobName>,
-    /// The same job file before the client filled in defaults. The settings that the user omitted are still unset
-    /// ("open") in this text, for the aggregator to choose. An older aggregator ignores this field and runs `job_toml`.
-    pub open_job_toml: Option<String>,
-    /// The newest manifest version that the client can read; 0 from a client before release 0.5.0.
-    pub max_manifest_version: u32,
+    /// The manifest version of the client's release.
+    pub manifest_version: u32,
 }
 
 impl TryFrom<v1::SubmitJobRequest> for SubmitJob {
@@ -68,11 +65,8 @@ impl TryFrom<v1::SubmitJobRequest> for SubmitJob {
     fn try_from(m: v1::SubmitJobRequest) -> Result<Self, WireError> {
         let found = m.job_toml.len();
         let from_job = Some(m.from_job).filter(|job| !job.is_empty());
-        let open_bytes = m.open_job_toml.len();
-        let open = bounded("submit.open_job_toml", m.open_job_toml, open_bytes, 0, MAX_JOB_BYTES)?;
         Ok(Self {
-            max_manifest_version: m.max_manifest_version,
-            open_job_toml: Some(open).filter(|text| !text.is_empty()),
+            manifest_version: m.manifest_version,
             job_toml: bounded("submit.job_toml", m.job_toml, found, 1, MAX_JOB_BYTES)?,
             from_job: from_job.map(|job| JobName::parse("submit.from_job", job)).transpose()?,
         })
@@ -84,8 +78,7 @@ impl From<SubmitJob> for v1::SubmitJobRequest {
         Self {
             job_toml: m.job_toml,
             from_job: m.from_job.map(|job| job.0).unwrap_or_default(),
-            open_job_toml: m.open_job_toml.unwrap_or_default(),
-            max_manifest_version: m.max_manifest_version,
+            manifest_version: m.manifest_version,
         }
     }
 }
@@ -97,13 +90,10 @@ pub struct SubmissionReply {
     pub job: JobName,
     /// Notes for the submitter.
     pub notes: Vec<Text>,
-    /// Notes on the defaults that the aggregator chose for [`SubmitJob::open_job_toml`]; `None` if an older aggregator
-    /// ignored that field.
-    pub default_notes: Option<Vec<Text>>,
-    /// The codes of `default_notes`, and then those of `notes`. Releases up to 0.6.0 send none.
+    /// Notes on the defaults that the aggregator chose.
+    pub default_notes: Vec<Text>,
+    /// The codes of `default_notes`, and then those of `notes`.
     pub note_codes: Vec<Text>,
-    /// The newest manifest version that the aggregator supports. Releases up to 0.6.0 leave it at 0.
-    pub max_manifest_version: u32,
 }
 
 impl TryFrom<v1::SubmitJobReply> for SubmissionReply {
@@ -112,9 +102,7 @@ impl TryFrom<v1::SubmitJobReply> for SubmissionReply {
     fn try_from(m: v1::SubmitJobReply) -> Result<Self, WireError> {
         let notes = read_notes("submitted.notes", m.notes)?;
         let default_notes = read_notes("submitted.default_notes", m.default_notes)?;
-        let default_notes = m.chose_defaults.then_some(default_notes);
         Ok(Self {
-            max_manifest_version: m.max_manifest_version,
             job: JobName::parse("submitted.job", m.job)?,
             notes,
             default_notes,
@@ -129,9 +117,7 @@ impl From<SubmissionReply> for v1::SubmitJobReply {
             job: m.job.0,
             notes: write_notes(m.notes),
             note_codes: write_notes(m.note_codes),
-            chose_defaults: m.default_notes.is_some(),
-            default_notes: write_notes(m.default_notes.unwrap_or_default()),
-            max_manifest_version: m.max_manifest_version,
+            default_notes: write_notes(m.default_notes),
         }
     }
 }

@@ -40,7 +40,6 @@ code!(
         PolicyChanged,
         StudyEnded,
         ApprovalRevoked,
-        TableChanged,
         Preparing,
         BudgetReserved,
         BudgetHeld,

@@ -12,7 +12,6 @@ use crate::limits::{
     MAX_STATE_CHUNK_BYTES, MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS,
 };
 use crate::names::DatasetName;
-use crate::reasons::released;
 use crate::session::{
     Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, RefusalCode, RefusalDetail,
     Report, ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, UsedNumbers,
@@ -60,7 +59,6 @@ impl From<FromNode> for v1::NodeFrame {
                 datasets: m.datasets.into_iter().map(Into::into).collect(),
                 resume: m.resume.map(Into::into),
                 manifest_version: m.manifest_version,
-                min_manifest_version: m.min_manifest_version,
                 process: m.process.map(|process| process.to_vec()).unwrap_or_default(),
                 waiting_jobs: m.waiting_jobs.iter().map(|job| job.to_vec()).collect(),
                 withdrawals: m.withdrawals.into_iter().map(Into::into).collect(),
@@ -97,7 +95,6 @@ impl From<FromNode> for v1::NodeFrame {
                 dataset: m.dataset.into(),
                 card: m.card,
                 signature: m.signature.to_vec(),
-                plain_signature: m.plain_signature.map(Vec::from).unwrap_or_default(),
             }),
             FromNode::HeldState(m) => Frame::HeldState(v1::HeldState {
                 job_hash: m.job.to_vec(),
@@ -137,9 +134,13 @@ impl From<Secagg> for v1::Secagg {
 
 impl From<Dataset> for v1::Dataset {
     fn from(m: Dataset) -> Self {
-        let [card, extended_card] =
-            [m.card, m.extended_card].map(|hash| hash.map(Vec::from).unwrap_or_default());
-        Self { name: m.name.into(), declared_records: m.declared_records, card, extended_card }
+        let card = m.card.map(Vec::from).unwrap_or_default();
+        Self {
+            name: m.name.into(),
+            declared_records: m.declared_records,
+            card,
+            extended_card: Vec::new(),
+        }
     }
 }
 
@@ -203,7 +204,6 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
         datasets,
         resume: primary_job,
         manifest_version: m.manifest_version,
-        min_manifest_version: m.min_manifest_version,
         process: if m.process.is_empty() {
             None
         } else {
@@ -268,7 +268,7 @@ fn parse_dataset(m: v1::Dataset) -> Result<Dataset, WireError> {
     let name = DatasetName::parse("hello.datasets.name", m.name)?;
     let card = optional_array("hello.datasets.card", &m.card)?;
     let extended_card = optional_array("hello.datasets.extended_card", &m.extended_card)?;
-    Ok(Dataset { name, declared_records: m.declared_records, card, extended_card })
+    Ok(Dataset { name, declared_records: m.declared_records, card: extended_card.or(card) })
 }
 
 fn parse_card(m: v1::Card) -> Result<Card, WireError> {
@@ -276,7 +276,6 @@ fn parse_card(m: v1::Card) -> Result<Card, WireError> {
         dataset: DatasetName::parse("card.dataset", m.dataset)?,
         card: bytes("card.card", m.card, MAX_CARD_BYTES)?,
         signature: array("card.signature", &m.signature)?,
-        plain_signature: optional_array("card.plain_signature", &m.plain_signature)?,
     })
 }
 
@@ -336,11 +335,11 @@ fn parse_job_reply(m: v1::JobReply) -> Result<JobReply, WireError> {
     Ok(JobReply { job: array("job_reply.job_hash", &m.job_hash)?, answer, source })
 }
 
-/// Returns a refusal's detail from the `detail` field or, for older nodes, by parsing the refusal's `text`. An unknown
-/// detail from newer software counts as absent, because the refusal code is enough to act on.
+/// Returns a refusal's detail. An unknown detail from newer software counts as absent, because the refusal code is
+/// enough to act on.
 fn refusal_detail(m: &v1::JobRefused) -> Option<RefusalDetail> {
     let parse_known = |value| RefusalDetail::parse("job_reply.refused.detail", value).ok();
-    m.detail.and_then(parse_known).or_else(|| released::parse_detail(&m.text))
+    m.detail.and_then(parse_known)
 }
 
 fn parse_report(m: v1::Report) -> Result<Report, WireError> {

@@ -1,10 +1,10 @@
 //! Typed reasons: why a job waits, why it ended and why an agency refused it.
 //!
 //! Each reason accompanies a human-readable message, in the aggregator's store and in the JSON of a job's status.
-//! Programs branch on the reason and only display the message. [`released`] parses reasons from the messages of older
-//! versions, which had no typed reasons.
+//! Programs branch on the reason and only display the message. [`stored`] parses reasons from stored messages that
+//! have no code.
 
-pub mod released;
+pub mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -26,7 +26,7 @@ pub enum WaitReason {
         /// The agencies' names.
         agencies: Vec<String>,
     },
-    /// Agencies run software that is too old for the job.
+    /// Agencies must upgrade their nodes to the aggregator's release.
     AgenciesOutdated {
         /// The agencies' names.
         agencies: Vec<String>,
@@ -152,6 +152,8 @@ pub enum EndReason {
         /// The agencies that were not connected.
         agencies: Vec<String>,
     },
+    /// The job was unfinished when the aggregator was upgraded to another manifest version.
+    AggregatorUpgraded,
     /// Any other failure, which only the accompanying message describes.
     Other,
 }

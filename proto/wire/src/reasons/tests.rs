@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::released::*;
+use super::stored::*;
 use super::*;
 use crate::session::JobOutcome;
 
@@ -16,7 +16,7 @@ fn refusal(code: Option<RefusalCode>, detail: Option<RefusalDetail>, text: &str)
 }
 
 #[test]
-fn legacy_wait_messages_are_parsed_and_passed_on_unchanged() {
+fn legacy_wait_messages_are_parsed() {
     for (text, reason) in [
         ("held back: `aggregator job resume` lets it take its turn", WaitReason::Held),
         (
@@ -34,13 +34,12 @@ fn legacy_wait_messages_are_parsed_and_passed_on_unchanged() {
         ("every agency is there; job long runs first", WaitReason::NoCapacity),
     ] {
         assert_eq!(parse_wait(text).as_ref(), Some(&reason), "{text}");
-        assert_eq!(wait_text(&reason, "flights", text), text);
     }
     assert_eq!(parse_wait(""), None);
 }
 
 #[test]
-fn legacy_failure_messages_are_parsed_and_passed_on_unchanged() {
+fn legacy_failure_messages_are_parsed() {
     let refused = |code, detail, text: &str| {
         (format!("ua refuses the job: {text}"), EndReason::Refused(refusal(code, detail, text)))
     };
@@ -74,7 +73,6 @@ fn legacy_failure_messages_are_parsed_and_passed_on_unchanged() {
         ),
     ] {
         assert_eq!(parse_failure(&text), reason, "{text}");
-        assert_eq!(end_text(&reason, &text), text);
     }
 }
 
@@ -88,43 +86,10 @@ fn legacy_progress_messages_and_outcomes_are_parsed() {
         found,
         [("ua", Some(RefusalCode::NotApproved)), ("dl", Some(RefusalCode::OutsideHours))]
     );
-    assert_eq!(step_text(&deferrals, step), step);
     assert_eq!(parse_deferrals("agreeing on keys"), []);
-    assert!(parse_stalled("stands still: the aggregator cannot write its state"));
-    assert!(!parse_stalled(step));
     assert_eq!(outcome_text(JobOutcome::Completed, "done"), "completed: done");
     assert_eq!(parse_outcome("stopped: completed: all is well"), Some(JobOutcome::Stopped));
     assert_eq!(parse_outcome("the node restarted while it ran"), None);
-}
-
-#[test]
-fn older_clients_can_parse_reworded_messages() {
-    let (text, agencies) = ("Reworded: see (the manual); or ask.", names(&["ua", "dl"]));
-    for reason in [
-        WaitReason::AgenciesMissing { agencies: agencies.clone() },
-        WaitReason::AgenciesOutdated { agencies: agencies.clone() },
-    ] {
-        assert_eq!(parse_wait(&wait_text(&reason, "flights", text)), Some(reason));
-    }
-    for reason in [EndReason::Cancelled, EndReason::NotAccepted { agencies }] {
-        assert_eq!(parse_failure(&end_text(&reason, text)), reason);
-    }
-    let details = RefusalDetail::ALL.iter().copied().map(Some);
-    for detail in details.chain([None]) {
-        let intended = refusal(Some(RefusalCode::NotApproved), detail, text);
-        let EndReason::Refused(ended) =
-            parse_failure(&end_text(&EndReason::Refused(intended.clone()), text))
-        else {
-            panic!("no refusal for {detail:?}");
-        };
-        let deferred = parse_deferrals(&step_text(std::slice::from_ref(&intended), text)).remove(0);
-        for read in [ended, deferred] {
-            assert_eq!(
-                (&*read.agency, read.reason.cause(), read.reason.detail),
-                ("ua", intended.reason.cause(), detail)
-            );
-        }
-    }
 }
 
 #[test]

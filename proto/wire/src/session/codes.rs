@@ -99,8 +99,8 @@ codes! {
 }
 
 codes! {
-    /// A special case of a [`RefusalCode`]. Older aggregators reject unknown codes, so these cases reuse existing
-    /// codes. Each special case has a [fixed text](crate::reasons::released::detail_text) and reveals no more than
+    /// A special case of a [`RefusalCode`]. Aggregators reject unknown codes, so these cases reuse existing
+    /// codes. Each special case has a [fixed text](crate::reasons::stored::detail_text) and reveals no more than
     /// that text.
     RefusalDetail {
         /// The node currently cannot read the dataset, for a reason unrelated to the job. With
@@ -123,8 +123,6 @@ codes! {
         StudyEnded = "study-ended",
         /// With [`RefusalCode::NotApproved`]: the approval of an accepted job was revoked, and the job waits for a new one.
         ApprovalRevoked = "approval-revoked",
-        /// With [`RefusalCode::NotApproved`]: the job needs the version of the table with which it began.
-        TableChanged = "table-changed",
         /// With [`RefusalCode::Busy`]: other jobs may have reserved the privacy budget that the job needs.
         BudgetReserved = "budget-reserved",
         /// With [`RefusalCode::Busy`]: jobs that are on hold may have reserved the privacy budget that the job needs.
@@ -175,8 +173,7 @@ impl RefusalDetail {
             | Self::PolicyChanged
             | Self::StudyEnded
             | Self::ApprovalRevoked
-            | Self::Preparing
-            | Self::TableChanged => {
+            | Self::Preparing => {
                 matches!(code, RefusalCode::NotApproved)
             }
         }
@@ -191,7 +188,6 @@ impl RefusalDetail {
                 | Self::ModelMissing
                 | Self::PolicyInvalid
                 | Self::PolicyChanged
-                | Self::TableChanged
                 | Self::Preparing
         )
     }

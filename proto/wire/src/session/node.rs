@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::codes::{RefusalCode, RefusalDetail, ReportCode, StudyAnswer};
 use super::{LedgerMark, Secagg, StateChunk, short_hash};
-use crate::capabilities::{Capabilities, Capability};
+use crate::capabilities::Capabilities;
 use crate::names::DatasetName;
 use crate::text::Text;
 
@@ -75,8 +75,6 @@ pub struct Hello {
     pub resume: Option<Resume>,
     /// The newest manifest version that the node supports, or 0 if it supports only version 1.
     pub manifest_version: u32,
-    /// The oldest manifest version that the agency's policy accepts, or 0 if the node does not say.
-    pub min_manifest_version: u32,
     /// Identifies the node's process by its start time and random bytes. Older software omits it.
     pub process: Option<[u8; 16]>,
     /// Jobs from earlier sessions that still await action at the agency, at most [`crate::limits::MAX_WAITING_JOBS`].
@@ -94,22 +92,8 @@ pub struct Hello {
     /// The node's training jobs other than the one in `resume`, without duplicates. Together with the job in `resume`,
     /// there are at most [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
     pub other_jobs: Vec<Resume>,
-    /// The capabilities that the node has announced. Ask [`Self::supports`], which also covers older software.
+    /// The capabilities that the node has announced.
     pub capabilities: Capabilities,
-}
-
-impl Hello {
-    /// Returns the capabilities that the node has announced, and those that its manifest version implies.
-    #[must_use]
-    pub fn all_capabilities(&self) -> Capabilities {
-        self.capabilities.clone().with_implied(self.manifest_version)
-    }
-
-    /// Whether the node has this capability.
-    #[must_use]
-    pub fn supports(&self, capability: Capability) -> bool {
-        self.all_capabilities().has(capability)
-    }
 }
 
 /// A dataset that an agency has withdrawn.
@@ -153,11 +137,8 @@ pub struct Dataset {
     /// The public record count that the agency declares for the dataset. It is at least 1, and changes only when the
     /// agency declares a new count, not when rows are added or removed.
     pub declared_records: u64,
-    /// The hash of the dataset card, or `None` if there is no card or the node's software predates dataset cards.
+    /// The hash of the dataset card, or `None` if there is no card.
     pub card: Option<[u8; 32]>,
-    /// The hash of the card with its extensions, if `card` is that of its plain form. The node sends both, because it does
-    /// not know the aggregator's capabilities yet.
-    pub extended_card: Option<[u8; 32]>,
 }
 
 /// An agency's signed dataset card.
@@ -169,8 +150,6 @@ pub struct Card {
     pub card: Vec<u8>,
     /// The agency's Ed25519 signature over the hash of `card`.
     pub signature: [u8; 64],
-    /// The signature of the card's plain form, if that differs. The aggregator needs it for older clients.
-    pub plain_signature: Option<[u8; 64]>,
 }
 
 /// A node's progress in a job, from which the node resumes after it reconnects.

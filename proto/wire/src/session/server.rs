@@ -59,7 +59,7 @@ pub struct StudyOffer {
     /// The reason why the study closed early, or `None` while it is open. A closed study is sent only to a node that
     /// has received the study before.
     pub ended: Option<Text>,
-    /// The user who requested the study, or `None` from an older aggregator.
+    /// The user who requested the study, if the aggregator names one.
     pub requester: Option<Requester>,
 }
 
@@ -102,7 +102,7 @@ pub struct Welcome {
     pub software_version: Text,
     /// The aggregator's clock in Unix seconds, so that the node can report clock skew.
     pub unix_seconds: u64,
-    /// The aggregator's capabilities. Releases up to 0.6.0 announce none.
+    /// The aggregator's capabilities.
     pub capabilities: Capabilities,
 }
 
@@ -128,9 +128,9 @@ pub struct JobOffer {
     pub compared: Option<JobStart>,
     /// The job's place in the order in which nodes reserve privacy budget and training slots. All nodes use the same
     /// order, which prevents deadlock: the lower rank goes first, and the lower job hash breaks ties. It is `None` for
-    /// queries, and in offers from an older aggregator.
+    /// queries.
     pub rank: Option<u64>,
-    /// The user who submitted the job, or `None` from an older aggregator.
+    /// The user who submitted the job, if the aggregator names one.
     pub requester: Option<Requester>,
 }
 

@@ -14,7 +14,6 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
         name: DatasetName::new(name).unwrap(),
         declared_records,
         card: None,
-        extended_card: None,
     };
     vec![
         (
@@ -32,7 +31,6 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                     identifier: None,
                 }),
                 manifest_version: 0,
-                min_manifest_version: 0,
                 process: None,
                 waiting_jobs: Vec::new(),
                 training_jobs: 1,
@@ -57,7 +55,6 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                     identifier: None,
                 }),
                 manifest_version: 0,
-                min_manifest_version: 0,
                 process: None,
                 waiting_jobs: Vec::new(),
                 training_jobs: 1,
@@ -103,7 +100,6 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 datasets: vec![Dataset { card: Some([4; 32]), ..dataset("b", 1) }],
                 resume: None,
                 manifest_version: 0,
-                min_manifest_version: 0,
                 process: None,
                 waiting_jobs: Vec::new(),
                 training_jobs: 1,
@@ -119,7 +115,6 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 dataset: DatasetName::new("b").unwrap(),
                 card: b"{}".to_vec(),
                 signature: [9; 64],
-                plain_signature: None,
             }),
         ),
         (
@@ -139,7 +134,6 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 datasets: Vec::new(),
                 resume: None,
                 manifest_version: 0,
-                min_manifest_version: 0,
                 process: None,
                 waiting_jobs: Vec::new(),
                 training_jobs: 1,

@@ -70,7 +70,7 @@ class Result(ABC):
         self.warnings: list[str] = with_arguments(data.get("warnings", []))
         #: Notes on how to read this result.
         self.notes: list[str] = with_arguments(data.get("notes", []))
-        #: The rows that were ``read``, ``used``, ``left_out`` and ``changed``; ``None`` if older software took part.
+        #: The rows that were ``read``, ``used``, ``left_out`` and ``changed``; ``None`` if the rows were not checked.
         self.row_account: dict[str, Any] | None = data.get("row_account")
         #: The plot, if the analysis has one.
         self.figure = Figure(data["svg"]) if data.get("svg") else None

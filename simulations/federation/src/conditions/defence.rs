@@ -123,8 +123,8 @@ impl Defence {
             );
         }
         if *self == (Self::BoundedNorm {}) {
-            if job.training.exact_mean && job.privacy.clip_norm >= job.encoding_range() {
-                return Err("defence: \"bounded-norm\" needs a bound, and a named algorithm clips nothing by itself: set \
+            if !mode.is_private() && job.privacy.clip_norm >= job.encoding_range() {
+                return Err("defence: \"bounded-norm\" needs a bound, and training without noise clips nothing by itself: set \
                     privacy.clip_norm"
                     .into());
             }

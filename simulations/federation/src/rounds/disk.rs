@@ -128,7 +128,6 @@ impl Job {
                 .map(|(state, certificate)| (state.to_vec(), certificate.clone())),
             answered: self.answered_epoch,
             client_state: self.client_state.as_ref().map(|client_state| client_state.0.to_vec()),
-            held_out: None,
         }
     }
 }

@@ -16,8 +16,8 @@ mod saved;
 mod unmasked;
 
 use tributary_coordinator::{Gathering, RoundEntry};
-use tributary_job::manifest::{MANIFEST_VERSION, simulated_nonce};
-use tributary_job::{Job, JobSpec, Manifest, ModelState, Plan};
+use tributary_job::manifest::simulated_nonce;
+use tributary_job::{Job, JobSpec, Manifest, ModelState, Plan, RunnableJob};
 use tributary_model_files::tensor_file;
 use tributary_secagg::{Identity, VerifyingKey};
 
@@ -135,11 +135,7 @@ fn manifest(
     // Simulated agencies have no data steward who could approve a study.
     let mut gathering = Gathering::new(JobSpec { study: None, project: None, ..setup.job.clone() });
     for (agency, declared) in agencies.iter().zip(setup.declared) {
-        gathering.mark_present(agency, *declared, MANIFEST_VERSION);
-    }
-    if setup.conditions.start.is_some() {
-        // An aggregator gives a later stage this version, whose statement has the total of all stages.
-        gathering.set_min_version(tributary_job::Version::WITH_MODEL_TOTAL.number());
+        gathering.mark_present(agency, *declared);
     }
     let key_of = |name: &str| {
         let index = agencies.iter().position(|a| a == name)?;
@@ -155,7 +151,7 @@ fn manifest(
 }
 
 /// Plans the job of a manifest, and returns it with the tensor file that it starts from.
-fn plan_job(mut manifest: Manifest) -> Result<(Job, Option<Vec<u8>>), SimulationError> {
+fn plan_job(mut manifest: Manifest) -> Result<(RunnableJob, Option<Vec<u8>>), SimulationError> {
     let tensors = match manifest.start {
         None => tensor_file::read(&manifest.spec.model).map_err(SimulationError::settings)?,
         Some(_) => None,
@@ -165,7 +161,7 @@ fn plan_job(mut manifest: Manifest) -> Result<(Job, Option<Vec<u8>>), Simulation
     if tensors.is_some() {
         job = tensor_file::attach(job, tensors.as_deref()).map_err(SimulationError::settings)?;
     }
-    Ok((job, tensors))
+    Ok((RunnableJob::new(job).map_err(SimulationError::federation)?, tensors))
 }
 
 /// Derives the signing key of a party from the seed, so that the manifest and model file are reproducible. `name` is an

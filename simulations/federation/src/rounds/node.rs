@@ -314,7 +314,7 @@ pub fn accepting_policy_for(job: &Job) -> Policy {
         graphs: spec.model.family().custom_network().map(|network| vec![network.hash()]),
         max_epsilon_per_job: f64::MAX,
         max_delta: spec.privacy.delta,
-        min_manifest_version: 1,
+        min_manifest_version: None,
         min_survivors: plan.thresholds.u_min,
         require_sandbox: false,
         fetch_bases: false,

@@ -201,9 +201,8 @@ fn compute_results(
     })?;
     // A manifest omits the secure aggregation settings that its version implies, so normalise the job file's settings
     // likewise before comparing.
-    let secure_aggregation =
-        task.job.secure_aggregation.for_version(replayed.job.plan().main().version);
-    let mut expected = JobSpec { secure_aggregation, ..task.job.clone() };
+    let mut expected = task.job.clone();
+    expected.omit_implied_by(replayed.job.version());
     expected.model.set_tensor_folder(None);
     if *replayed.job.spec() != expected {
         return Err(SimulationError::Job {

@@ -33,22 +33,22 @@ pub(super) fn remarks(
 /// Returns the `[training]` section that the job would get with the default rounds and learning rate, or `None` if the
 /// job has no such defaults.
 pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
-    let mut file: Table =
-        toml::from_str(&WrittenJob::from(job.spec().clone()).to_toml().ok()?).ok()?;
+    let mut file: Table = toml::from_str(&job.spec().to_full_toml().ok()?).ok()?;
     // Remove the settings whose defaults are wanted. The number of trees is derived from the rounds, so remove it too.
     for (section, key) in
         [("training", "rounds"), ("training", "learning_rate"), ("model", "trees")]
     {
         file.get_mut(section).and_then(Value::as_table_mut)?.remove(key);
     }
+    // A saved job leaves out the optimiser `sgd`, but the default learning rate must suit it.
+    let training = file.get_mut("training").and_then(Value::as_table_mut)?;
+    if job.spec().training.server.is_none() {
+        training.entry("optimiser").or_insert("sgd".into());
+    }
     // `calibration_rounds` must be less than the number of rounds, which is unknown until the defaults are resolved.
-    file.get_mut("training").and_then(Value::as_table_mut)?.remove("calibration_rounds");
+    training.remove("calibration_rounds");
     if job.spec().model.tunes_language_model() {
         file.insert("passes".to_owned(), "auto".into());
-    }
-    // The resolved job states its optimiser, which in edition 1 would get the default for a constant learning rate.
-    if job.spec().training.final_learning_rate.is_some() {
-        file.extend(JobSpec::NEWEST_DEFAULTS.parse::<Table>().ok()?);
     }
     let written = WrittenJob::from_toml(&file.to_string()).ok()?;
     Some(written.resolve(&[job.declared_records()]).training)

@@ -19,13 +19,7 @@ pub fn as_submitted(file: WrittenJob, run: &RunDir) -> JobSpec {
     if spec.agencies.starts_with(&submitted_spec.agencies) {
         spec.agencies.clone_from(&submitted_spec.agencies);
     }
-    if job.version().predates_release_0_6() {
-        spec.unpin_version_15();
-    }
-    if job.version().predates_release_0_7() {
-        spec.unpin_chat_traits();
-        spec.model.clear_stored_names();
-    }
+    spec.pin_as_in(job.version());
     spec.data.inherit_first_separator(&submitted_spec.data);
     let mut spec = spec.complete_from(submitted_spec);
     spec.training.rounds = submitted_spec.training.rounds;

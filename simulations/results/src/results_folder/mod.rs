@@ -4,7 +4,6 @@
 //! the next run's tables are staged. The user's own files (those that Tributary did not write, or that were modified
 //! afterwards) are never deleted, and only [`RunFolder::replace`] overwrites them.
 
-mod legacy;
 mod written_files;
 
 use std::fs::{self, File, TryLockError};
@@ -53,10 +52,6 @@ impl RunFolder {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let problem = "another run is writing into this folder: wait for it to end, or name another --out";
             return Err(SimulationError::results(root, problem));
-        }
-        // If the list is empty, the folder may contain results of an early version of Tributary that kept no list.
-        if lock.metadata().is_ok_and(|list| list.len() == 0) {
-            written.add(&hashes(root, &legacy::names(root)?)?)?;
         }
         let folder = Self { root: root.to_owned(), written, _lock: lock };
         // Remove the staged files of a killed run.

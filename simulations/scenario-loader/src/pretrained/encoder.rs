@@ -1,6 +1,6 @@
 //! Derives the job settings of a BERT-style encoder from its `config.json`.
 //!
-//! The job identifies the base model by the SHA-256 of its weights file, a form that older nodes also understand. The
+//! The job identifies the base model by the SHA-256 of its weights file. The
 //! parent module handles decoders.
 
 use serde_json::Value as Json;

@@ -274,8 +274,7 @@ fn answers_end_with_the_templates_marker_only_if_the_base_stops_there() {
 }
 
 #[test]
-fn a_newly_pinned_encoder_can_run_at_older_nodes_without_its_pooling() {
-    use tributary_job::Version;
+fn an_encoder_is_pinned_with_its_pooling_unless_its_model_had_none() {
     let bert = serde_json::json!({ "model_type": "bert", "hidden_size": 16, "num_attention_heads": 2, "num_hidden_layers": 2,
         "intermediate_size": 32, "vocab_size": 300, "max_position_embeddings": 64 });
     let folder = folder_with_base_model(&bert);
@@ -287,9 +286,7 @@ fn a_newly_pinned_encoder_can_run_at_older_nodes_without_its_pooling() {
         + "[data.label]\ncolumn = \"kind\"\npositive = \"a\"\n";
     let mut job = WrittenJob::from_toml(&pin(folder.path(), &labelled).unwrap()).unwrap();
     assert!(!job.model.pooling().is_mean() && job.data.text.as_ref().unwrap().context == 24);
-    assert_eq!(Version::minimum_for(&job.outline()), Version::FIFTEEN);
-    assert!(job.unpin_version_15().unwrap().contains("pooling"));
-    assert!(Version::minimum_for(&job.outline()) < Version::FIFTEEN);
+    assert!(job.unpin_base_details() && job.model.pooling().is_mean());
 }
 
 #[test]
@@ -354,10 +351,10 @@ fn tokenization_is_written_only_where_it_changes_the_tokens() {
 }
 
 #[test]
-fn plain_texts_keep_their_first_separator_for_older_software_and_its_models() {
+fn plain_texts_keep_their_first_separator_if_the_earlier_model_had_it() {
     let current = WrittenJob::from_toml(&pin_with_tokenizer(false, &[], "column").1).unwrap();
     let mut older = current.clone();
-    assert!(older.unpin_version_15().unwrap().contains("must begin with the end token"));
+    older.unpin_base_details();
     assert!(older.data.keeps_first_separator());
     for earlier in [&current, &older] {
         let mut later = current.data.clone();
@@ -432,46 +429,14 @@ fn context_and_windows_follow_from_the_length_and_the_base() {
             "{lines}{job}"
         );
     }
-    let version = Some(tributary_job::Version::OF_RELEASE_0_6);
-    let older = [tributary_job::spec::Party { name: "a", version, can_be_awaited: true }];
-    for (job, windows) in [(&documents, Some(8)), (&persons, None)] {
-        let mut job = resolve(job, "characters = 15000").unwrap();
-        let warnings = job
-            .downgrade(&older, |names| names.concat())
-            .into_iter()
-            .map(|(_, text)| text)
-            .collect::<String>();
-        assert_eq!(job.data.max_windows_per_text, windows);
-        assert_eq!(warnings.contains("instead of 32"), windows.is_none(), "{warnings}");
-    }
-    assert!(resolve(&documents, "characters = 0").unwrap_err().contains("data.text.characters"));
-    assert!(
-        resolve(&documents, "characters = 9\ncontext = 0")
-            .unwrap_err()
-            .contains("data.text.context")
-    );
 }
 
 #[test]
-fn text_marks_are_the_default_only_if_every_agency_honours_them() {
-    use tributary_job::Version;
-    use tributary_job::spec::Party;
-
-    let submit = |text_marks, version| {
+fn text_marks_are_honoured_unless_they_are_turned_off() {
+    let honours = |text_marks| {
         let mut job = resolve_job(&gpt2(), JOB).unwrap();
         job.data.text_marks = text_marks;
-        let agency = Party { name: "a", version: Some(version), can_be_awaited: true };
-        let is_warned = job
-            .downgrade(&[agency], |names| names.concat())
-            .into_iter()
-            .map(|(_, text)| text)
-            .collect::<String>()
-            .contains("weights");
-        let job = job.resolve(&[1000; 3]);
-        (job.data.honours_text_marks(), Version::minimum_for(&job) <= version, is_warned)
+        job.resolve(&[1000; 3]).data.honours_text_marks()
     };
-    assert_eq!(submit(None, Version::NEWEST), (true, true, false));
-    assert_eq!(submit(None, Version::OF_RELEASE_0_6), (false, true, true));
-    assert_eq!(submit(Some(false), Version::OF_RELEASE_0_6), (false, true, false));
-    assert_eq!(submit(Some(true), Version::OF_RELEASE_0_6), (true, false, false));
+    assert_eq!([None, Some(false)].map(honours), [true, false]);
 }

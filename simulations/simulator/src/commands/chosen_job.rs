@@ -27,16 +27,14 @@ pub(super) fn text(path: &Path, written: &WrittenJob, chosen: &JobSpec) -> Resul
         // The run has found its clip norm, and the value from which it started is no default to copy.
         changed.retain(|setting| setting.key != "privacy.clip_norm");
     }
-    if chosen.training.exact_mean && !chosen.privacy.mode.is_private() {
+    let is_exact = chosen.training.exact_mean || chosen.training.local.is_some();
+    if is_exact && !chosen.privacy.mode.is_private() {
         // These defaults follow from the mode and the number of agencies, which an edit or a sweep of the file may change.
         let follows = |key: &str| ["privacy.clip_norm", "training.weighting"].contains(&key);
         changed.retain(|setting| !follows(&setting.key));
     }
-    // A switch that is off is not serialised, and stays off only with the file's edition of the defaults.
-    let is_off = |key: &str| find(&before, key) == Some(&Value::Boolean(false));
-    if removed.iter().any(|key| is_off(key)) {
-        removed.retain(|key| !is_off(key) && key != "defaults");
-    }
+    // A switch that is off is not serialised, but would be on by default.
+    removed.retain(|key| find(&before, key) != Some(&Value::Boolean(false)));
     let text = text.trim_start_matches('\u{feff}');
     let file: Table = text.parse()?;
     let adapter_keys = ADAPTER_KEYS.iter().filter(|_| written.passes.is_some());

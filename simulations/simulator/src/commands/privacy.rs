@@ -43,7 +43,7 @@ fn job_cost(path: &Path, args: &PrivacyArgs) -> Result<()> {
         ).emit();
     }
     let (job, written) = (job.resolve(&declared), job);
-    if let Some(text) = written.describe_ignored_settings(&job) {
+    for text in written.describe_ignored_settings(&job) {
         warning!("setting_ignored", "{text}").emit();
     }
     let defaults_note = written.describe_defaults(&job).filter(|_| !args.output.is_json());

@@ -74,13 +74,9 @@ pub fn run(
         options.only.is_empty() || options.only.contains(&built_in::kind(&sweep_cell.cell))
     });
     let runner = Runner::new(&sweep, &written, trainer)?;
-    // The inputs of the cache keys that version 0.1.0 computed, so that results cached by that version are reused.
-    // `LegacyKeys` describes the three elements.
-    let legacy_keys = ("tributary/language/v1", "", vec![data.test()]);
-    let (runs, failure) =
-        runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
-            runner.train(sweep_cell, run, on_status)
-        })?;
+    let (runs, failure) = runner.run_by_seed(&cells, on_status, |sweep_cell, run, on_status| {
+        runner.train(sweep_cell, run, on_status)
+    })?;
     let rows = results::rows(&runs);
     // A row's `mode` is the kind of run for a federation, and `none` for the pooled baseline.
     let bits_per_character =

@@ -2,12 +2,10 @@
 //! `tributary sweep` can run them too.
 
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 use tributary_federation::error::{self, SimulationError};
-use tributary_federation::result_key;
 use tributary_federation::tables::data::DataDir;
 use tributary_results::results_folder::{Contents, WrittenFiles};
 
@@ -70,41 +68,14 @@ pub fn runs_to_json(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
     runs.iter().filter_map(exported).collect()
 }
 
-/// The inputs of the cache keys that version 0.1.0 used for `language` and `inventory`: hash domain, cell name suffix
-/// and the paths of the input tables.
-pub type LegacyKeys<'a> = (&'a str, &'a str, Vec<PathBuf>);
-
 impl Runner<'_> {
-    /// Trains one cell at a time, in seed order. Results cached by version 0.1.0 are migrated, because they take hours
-    /// to compute.
+    /// Trains one cell at a time, in seed order.
     pub fn run_by_seed(
         &self,
         cells: &[SweepCell],
-        (domain, suffix, tables): LegacyKeys<'_>,
         on_status: ProgressCallback<'_>,
         train: impl Fn(&SweepCell, &mut Run, ProgressCallback<'_>) -> Result<(), SimulationError> + Sync,
     ) -> Result<SweepOutcome, SimulationError> {
-        let tables =
-            tables.iter().map(|path| std::fs::read(path).map_err(SimulationError::io(path)));
-        let tables = tables.collect::<Result<Vec<_>, _>>()?;
-        for sweep_cell @ SweepCell { cell, .. } in cells {
-            let name = format!("{}-{}", cell.label, cell.seed);
-            let legacy_name = format!("{name}{suffix}");
-            let parts = [legacy_name.as_str(), self.trainer.name(), result_key::KEY_VERSION]
-                .map(str::as_bytes);
-            let parts: Vec<&[u8]> =
-                parts.into_iter().chain(tables.iter().map(Vec::as_slice)).collect();
-            if let Some(run) =
-                self.cache.find::<Run>(&name, &result_key::key(domain, &cell.job, &parts)?)
-            {
-                let Run { problem, name, mode, target, key, .. } =
-                    Run::from_cell(&self.sweep.name, cell, &self.key(sweep_cell)?);
-                let (auc, accuracy) = run.quality.map(|all| (all.auc, all.accuracy)).unzip();
-                let accuracy = accuracy.or(run.accuracy);
-                let run = Run { problem, name, mode, target, key, auc, accuracy, ..run };
-                self.cache.store(&run.name, &run.key, &run)?;
-            }
-        }
         let mut cells: Vec<&SweepCell> = cells.iter().collect();
         cells.sort_by_key(|sweep_cell| sweep_cell.cell.seed);
         self.run(&cells, NonZeroUsize::MIN, (on_status, &|_| ()), train)

@@ -90,8 +90,8 @@ pub(super) struct Agency {
     entries_to_restore: String,
     /// The running daemon.
     pub(super) process: Option<Process>,
-    /// The node's program, which an upgrade replaces.
-    pub(super) program: PathBuf,
+    /// The node's program.
+    program: PathBuf,
     /// Whether the data steward approves a study as a whole, which also covers later versions of the table.
     pub(super) approves_whole_study: bool,
     name: &'static str,

@@ -48,7 +48,7 @@ impl Federation {
     ) -> Result<Self> {
         [work, logs].into_iter().try_for_each(files::make_folder)?;
         let programs = std::path::absolute(programs)?;
-        let aggregator = Aggregator::init(&install_aggregator(&programs, work)?, work, logs)?;
+        let aggregator = Aggregator::init(&programs.join("aggregator"), work, logs)?;
         let relay = Relay::start(aggregator.address())?;
         let service = Some(aggregator.serve()?);
         let (agencies, work, logs) = (BTreeMap::new(), work.to_owned(), logs.to_owned());
@@ -274,15 +274,4 @@ impl Federation {
             .call(&[&["invite", "--out", &*folder.to_string_lossy()], words].concat())?;
         Ok(folder.join(format!("{}.invitation", words.last().unwrap_or(&""))))
     }
-}
-
-/// Points the aggregator's program in `work` at the one in `programs`, and returns its path.
-pub(super) fn install_aggregator(programs: &Path, work: &Path) -> Result<PathBuf> {
-    let folder = work.join("bin");
-    files::remove_folder(&folder)?;
-    files::make_folder(&folder)?;
-    let link = folder.join("aggregator");
-    std::os::unix::fs::symlink(programs.join("aggregator"), &link)
-        .with_context(|| files::failure_context("create", &link))?;
-    Ok(link)
 }

@@ -479,7 +479,7 @@ fn describe_disclosures(job: &Job) -> Vec<String> {
         "keys, signatures, shares of random seeds, status codes and timings; no record, no cell value, and no row \
          count except the declared one{noisy_counts_note}"
     ));
-    if job.version().delivers_by_terms() && !job.spec().is_query() && !job.spec().only_evaluates() {
+    if !job.spec().is_query() && !job.spec().only_evaluates() {
         disclosures.push(MODEL_RECIPIENTS.to_owned());
     }
     if job.spec().card.as_ref().is_some_and(|card| card.name_agencies) {

@@ -299,8 +299,8 @@ fn a_job_with_fewer_colluders_than_the_pinned_roster_calls_for_needs_a_steward()
         let peers = |count: u8| (0..count).map(|n| (format!("p{n}"), String::new())).collect();
         let is_granted =
             |fixture: &ApprovalFixture| matches!(fixture.verdict(), Verdict::Granted(_));
-        // The job tolerates one colluder. A policy without the setting accepts that among any number of agencies.
-        fixture.consent.peers = peers(19);
+        // The job tolerates one colluder. A policy that states 0 accepts that among any number of agencies.
+        (fixture.rules.roster_corrupt_fraction, fixture.consent.peers) = (0.0, peers(19));
         assert!(is_granted(&fixture));
         (fixture.rules.roster_corrupt_fraction, fixture.consent.peers) = (0.2, peers(4));
         assert!(is_granted(&fixture));

@@ -47,7 +47,7 @@ fn vector_contains_only_the_update_of_shared_tensors() {
     let personal = plan.personal.as_ref().unwrap();
     let operation = OperationPlan { holdout: 0.0, max_records: 40, ..plan.main().clone() };
     // The shared layer has 3 weights and 3 biases, and the personalised layer has 3 weights and 1 bias.
-    assert_eq!((operation.vector_len, personal.personalised().total()), (6, 4));
+    assert_eq!((operation.value_count(), personal.personalised().total()), (6, 4));
     let mut sizes = Vec::new();
     for personal_parameters in
         [personal.personalised().initial_parameters(0), vec![0.0; 4], vec![-3.0, 5.0, 0.5, 2.0]]
@@ -89,7 +89,8 @@ fn vector_contains_only_the_update_of_shared_tensors() {
         assert_eq!(contribution.client_state, Some(trained_personal));
         sizes.push(operation.pack(&contribution.lanes).len());
     }
-    assert_eq!(sizes, [(6 * usize::from(operation.lane_bits())).div_ceil(8); 3]);
+    // Without noise, each value takes two lanes.
+    assert_eq!(sizes, [(2 * 6 * usize::from(operation.lane_bits())).div_ceil(8); 3]);
 }
 
 /// The personalised last layer has zero weights, so its bias alone determines the histogram bin of every record.

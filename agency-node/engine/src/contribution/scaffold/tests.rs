@@ -35,7 +35,10 @@ fn job(scaffold: bool) -> String {
     );
     let job = job_without_noise()
         .replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }")
-        .replace("rounds = 3\nlearning_rate = 0.5", "rounds = 60\nlearning_rate = 1.0")
+        .replace(
+            "rounds = 3\nlearning_rate = 0.5",
+            "rounds = 60\nlearning_rate = 1.0\nfinal_learning_rate = 1.0\nmomentum = 0.0",
+        )
         .replace("clip_norm = 1.0\nsampling_rate = 0.5", "clip_norm = 4.0\nsampling_rate = 1.0");
     job.replace("[privacy]", &local)
 }
@@ -74,7 +77,7 @@ impl Silos {
         let plan = self.job.plan();
         let operation = plan.operation(self.state.completed).unwrap();
         let round = plan.schedule.training_rounds_in(self.state.completed);
-        let mut sum = vec![0; operation.vector_len as usize];
+        let mut sum = vec![0; operation.value_count()];
         for i in survivors {
             let (data, client_variate) = (&self.data[*i], self.client_variates[*i].as_deref());
             let trainer = self.trainer.as_mut();

@@ -46,7 +46,7 @@ fn only_agencies_that_declare_more_than_the_limit_use_fewer_texts() {
     let mut manifest = Federation::new(JOB).job.manifest().clone();
     let agencies = manifest.spec.agencies.clone();
     manifest.spec = JobSpec::from_toml(&with_limit(text, 100)).unwrap();
-    (manifest.spec.agencies, manifest.version) = (agencies, Version::SIXTEEN.number());
+    manifest.spec.agencies = agencies;
     for (entry, records) in manifest.roster.iter_mut().zip([400, 100, 10, 10, 10]) {
         entry.declared_records = records;
     }

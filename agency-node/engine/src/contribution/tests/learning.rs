@@ -117,7 +117,7 @@ fn run_with_seed(
     mut watch: impl FnMut(&ModelState),
 ) -> ModelState {
     let (unmasked, identity) =
-        (UnmaskedJob::new(job.clone()).unwrap(), crate::fixtures::identity(0));
+        (UnmaskedJob::new(crate::fixtures::runnable(job)).unwrap(), crate::fixtures::identity(0));
     let (mut trainer, mut state, mut seeds) =
         (trainer(job), job.initial_state(), SecretRng::danger_deterministic([seed; 32]));
     let mut rng =

@@ -120,8 +120,8 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
     }
 }
 
-/// In a private job, all windows of a text form one privacy unit. Without noise, or under manifest version 1, windows
-/// are not grouped. The table has one text of several windows and one of a single window.
+/// In a private job, all windows of a text form one privacy unit. Without noise, windows are not grouped.
+/// The table has one text of several windows and one of a single window.
 #[test]
 fn a_text_is_clipped_as_one_whatever_its_length() {
     let text = include_str!("../../../../../simulations/scenarios/babble-job.toml");
@@ -138,12 +138,7 @@ fn a_text_is_clipped_as_one_whatever_its_length() {
     let [chunk] = &chunk_units(Some(texts), &[0, 1])[..] else { panic!("expected one chunk") };
     assert_eq!(chunk.lengths, Some(vec![data.len() as u32 - 1, 1]));
     assert!(data.len() > 2);
-    let version_1_plan = OperationPlan { version: Version::new(1).unwrap(), ..private.clone() };
-    let noise_free = private.without_noise();
-    assert!(
-        unit_grouping(&version_1_plan, &data).unwrap().is_none()
-            && unit_grouping(&noise_free, &data).unwrap().is_none()
-    );
+    assert!(unit_grouping(&private.without_noise(), &data).unwrap().is_none());
 }
 
 #[test]

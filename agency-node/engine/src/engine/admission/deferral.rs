@@ -42,8 +42,6 @@ pub enum Obstacle {
     UnpinnedKey,
     /// The record key may hold out other records than when training began.
     Key,
-    /// The job needs the table with which it began.
-    ChangedTable,
     /// A stored job cannot be resumed.
     StoredJob,
     /// Training keeps failing.
@@ -65,7 +63,6 @@ impl Obstacle {
             Self::Model | Self::Download => RefusalDetail::ModelMissing,
             Self::InvalidPolicy => RefusalDetail::PolicyInvalid,
             Self::StricterPolicy | Self::UnpinnedKey => RefusalDetail::PolicyChanged,
-            Self::ChangedTable => RefusalDetail::TableChanged,
             Self::StoredJob => RefusalDetail::NotResumed,
         }
     }
@@ -190,11 +187,6 @@ impl Deferral {
             RefusalDetail::Preparing,
             format!("the node is preparing the records of the dataset {dataset}"),
         )
-    }
-
-    /// Defers a job that needs the table with which it began.
-    pub(crate) fn table_changed(local: String) -> Self {
-        Self::for_operator(Obstacle::ChangedTable, local)
     }
 
     /// Returns whether the reason is that the dataset itself cannot currently be read, whichever job uses it.

@@ -25,7 +25,7 @@ impl ActiveJob {
     /// Whether other jobs must wait for this job's slot and memory. A job that has not begun is preempted instead.
     pub(super) fn occupies_slot(&self) -> bool {
         let may_lend = self.is_held() && self.keys.ready.is_some() && !self.is_under_way();
-        self.is_loaded() && (!may_lend || self.must_stay_loaded())
+        self.is_loaded() && !may_lend
     }
 }
 

@@ -6,7 +6,7 @@
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
-use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Placement, Slot, Version};
+use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Placement, RunnableJob, Slot};
 use tributary_ledger::Entry;
 use tributary_wire::session::{JobOffer, RefusalCode, RefusalDetail};
 
@@ -20,7 +20,7 @@ use crate::consent::pins::{self, NewPin};
 use crate::consent::{ApprovalBasis, PeerRow};
 use crate::engine::job::start;
 use crate::engine::job::{ActiveJob, job_cost, planned_epsilon};
-use crate::engine::loading::resolve_participation;
+use crate::engine::loading::{check_runnable, resolve_participation};
 use crate::engine::permission::{ApprovalCheck, job_event, persist_request};
 use crate::engine::{Engine, Now, Output, StateChange, reply};
 use crate::policy::{Refusal, hours};
@@ -28,7 +28,7 @@ use crate::policy::{Refusal, hours};
 /// A parsed and verified job offer.
 #[derive(Clone)]
 struct ParsedOffer {
-    job: Job,
+    job: RunnableJob,
     /// The earlier job from whose final model this job continues, if any.
     origin: Option<start::Origin>,
     /// The job's position in the order in which all nodes reserve privacy budget. `None` for a query, or if the
@@ -62,7 +62,7 @@ impl PendingOffer {
         Self { hash, offered, epsilon, cost, deferral, retried: None, retry, is_announced: false }
     }
 
-    pub(crate) fn job(&self) -> &Job {
+    pub(crate) fn job(&self) -> &RunnableJob {
         &self.offered.job
     }
 
@@ -119,7 +119,7 @@ impl Engine {
             // The node is looking for the model again.
             None => offer.retry.is_some() && self.offer_loads.preparing_job().is_none(),
         };
-        self.waiting.iter().filter(lacks_model).map(|offer| &offer.offered.job).filter(is_allowed)
+        self.waiting.iter().filter(lacks_model).map(|offer| &*offer.offered.job).filter(is_allowed)
     }
 
     /// Returns the size in bytes beyond which downloads must not grow the folder of pretrained models.
@@ -415,7 +415,11 @@ impl Engine {
     }
 
     /// Returns what [`Engine::admit`] decides about a job that starts from no earlier model. Nothing is changed.
-    pub(super) fn admit_on_trial(&self, now: &Now, job: &Job) -> Result<ApprovalBasis, Deferral> {
+    pub(super) fn admit_on_trial(
+        &self,
+        now: &Now,
+        job: &RunnableJob,
+    ) -> Result<ApprovalBasis, Deferral> {
         let offered = ParsedOffer { job: job.clone(), origin: None, precedence: None };
         self.admit(now, &offered).map(|admission| admission.grounds)
     }
@@ -431,16 +435,6 @@ impl Engine {
         // Reject the secure aggregation thresholds that unmasked simulations use, because they give no protection.
         let threshold_check = job.roster().thresholds.check();
         threshold_check.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
-        // The manifest version is checked only for new offers, so jobs that an older version of the node accepted can
-        // continue.
-        let (manifest_version, required_version) =
-            (job.manifest().version, Version::minimum_for(job.spec()).number());
-        if manifest_version < required_version {
-            let text = format!(
-                "manifest version {manifest_version} cannot express this job, which requires version {required_version}"
-            );
-            return Err(Refusal::new(RefusalCode::BadManifest, text).into());
-        }
         let person_column_check = job.spec().check_person_column(column_key);
         person_column_check.map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
         self.check_restored(job)?;
@@ -537,6 +531,7 @@ impl Engine {
         let bad_manifest = |text: String| Refusal::new(RefusalCode::BadManifest, text);
         let text = std::str::from_utf8(&offer.manifest).map_err(|e| bad_manifest(e.to_string()))?;
         let job = Job::from_canonical(text).map_err(|e| bad_manifest(e.to_string()))?;
+        let job = check_runnable(job)?;
         if job.roster().aggregator != self.setup.aggregator {
             return Err(bad_manifest(
                 "the manifest names an aggregator key other than the pinned one".into(),

@@ -31,7 +31,7 @@ impl Engine {
         placement: Placement,
     ) -> Vec<(JobHash, u64)> {
         let others = self.jobs.training.iter().filter(|other| other.job.hash() != job.hash());
-        let all = others.map(|other| (&other.job, other.placement)).chain([(job, placement)]);
+        let all = others.map(|other| (&*other.job, other.placement)).chain([(job, placement)]);
         let on_disk = all.filter(|(_, placement)| *placement == Placement::Disk);
         on_disk.filter_map(|(job, _)| Some((job.hash(), self.setup.prepared_bytes(job)?))).collect()
     }
@@ -87,7 +87,6 @@ impl EngineSetup {
 
 #[cfg(test)]
 mod tests {
-    use tributary_job::version::MANIFEST_VERSION;
     use tributary_training::BuiltInTrainer;
     use tributary_wire::session::{JobDecision, RefusalCode};
 
@@ -107,8 +106,7 @@ mod tests {
             .replace("family = \"mlp\"\nhidden = []", model);
         let header: Vec<_> = (0..64).map(|pixel| format!("x{pixel}")).collect();
         let table = format!("{},y\n{}1\n", header.join(","), "0,".repeat(64));
-        let mut federation =
-            Federation::with_declared_records(1_000_000, &job, vec![table; 5], MANIFEST_VERSION);
+        let mut federation = Federation::with_declared_records(1_000_000, &job, vec![table; 5]);
         let engine = &mut federation.engines[0];
         engine.setup.policy.prepared_limit_mib = prepared_limit_mib;
         // No round runs, so any trainer will do.

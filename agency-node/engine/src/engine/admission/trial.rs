@@ -2,7 +2,7 @@
 //!
 //! A trial reads no record, reserves nothing and has no output.
 
-use tributary_job::Job;
+use tributary_job::RunnableJob;
 use tributary_wire::session::RefusalCode;
 
 use crate::engine::{Engine, Now};
@@ -22,7 +22,7 @@ pub enum TrialOutcome {
 
 impl Engine {
     /// Returns what this node would do if the aggregator offered it a job now.
-    pub fn try_admission(&self, now: &Now, job: &Job) -> TrialOutcome {
+    pub fn try_admission(&self, now: &Now, job: &RunnableJob) -> TrialOutcome {
         match self.admit_on_trial(now, job) {
             Ok(grounds) => TrialOutcome::Accepted(grounds.to_string()),
             Err(deferral) if deferral.needs_steward => TrialOutcome::NeedsSteward(deferral.local),
@@ -52,7 +52,8 @@ mod tests {
         ] {
             let mut federation = Federation::new(JOB);
             federation.engines[0].set_policy(policy);
-            let outcome = federation.engines[0].try_admission(&federation.time, &federation.job);
+            let job = crate::fixtures::runnable(&federation.job);
+            let outcome = federation.engines[0].try_admission(&federation.time, &job);
             assert_eq!(federation.engines[0].ledger().head().length, 1);
             match (outcome, federation.answer(0)) {
                 (TrialOutcome::Accepted(_), JobDecision::Accepted) => {}

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use tributary_data::periods::PeriodFilter;
 use tributary_dp::DpError;
-use tributary_job::{Job, Manifest, ModelState, Placement, Plan};
+use tributary_job::{Job, Manifest, ModelState, Placement, Plan, RunnableJob};
 use tributary_secagg::{Fault, Limits, NodeConfig, NodeEpoch, NodeIndex, ResultQc, RoundStart};
 use tributary_wire::session::{RefusalCode, ReportCode};
 
@@ -49,7 +49,7 @@ pub(super) struct PendingStart {
 
 /// A job in progress.
 pub struct ActiveJob {
-    pub(super) job: Job,
+    pub(super) job: RunnableJob,
     pub(super) own_index: NodeIndex,
     pub(super) keys: JobKeys,
     pub(super) state: Arc<ModelState>,
@@ -104,7 +104,7 @@ pub(super) fn planned_epsilon(plan: &Plan) -> Option<f64> {
 impl ActiveJob {
     pub(super) fn new(
         setup: &EngineSetup,
-        (job, periods): (Job, Option<PeriodFilter>),
+        (job, periods): (RunnableJob, Option<PeriodFilter>),
         placement: Placement,
         (input, dataset_version): (JobInput, SourceVersion),
     ) -> Result<Self, Deferral> {
@@ -144,7 +144,7 @@ impl ActiveJob {
             obstacles: BlockingConditions::default(),
             rank: None,
         };
-        active.identify_table(setup)?;
+        active.identify_table(setup);
         Ok(active)
     }
 
@@ -166,13 +166,14 @@ impl ActiveJob {
         let version;
         (self.input, version) = load.join();
         self.dataset_version = version?;
-        self.identify_table(setup)
+        self.identify_table(setup);
+        Ok(())
     }
 
     /// Restores a job from what the node's database holds about it. Its input is not loaded.
     pub(super) fn restore(
         setup: &EngineSetup,
-        (job, periods): (Job, Option<PeriodFilter>),
+        (job, periods): (RunnableJob, Option<PeriodFilter>),
         placement: Placement,
         stored: &StoredJob,
     ) -> Result<Self, RestoreError> {
@@ -188,7 +189,6 @@ impl ActiveJob {
             (JobInput::Unloaded, SourceVersion::default()),
         )
         .map_err(RestoreError::Unavailable)?;
-        job.restore_pinned_table(&setup.identity, stored.held_out.as_deref());
         match (&stored.state, &stored.start) {
             (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,
             (None, Some(initial_state)) => job.restore_start(initial_state)?,

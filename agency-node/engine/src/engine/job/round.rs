@@ -151,7 +151,7 @@ impl ActiveJob {
             return Err(AttemptFailure(ReportCode::StateMismatch, why.into()));
         };
         if self.plan().privacy.is_none() {
-            self.check_exact_sum(ledger, round, &start.cohort)?;
+            self.check_exact_sum(&start.cohort)?;
         }
         let undecided =
             self.client_state.as_ref().and_then(|client_state| client_state.undecided_round(round));
@@ -271,21 +271,11 @@ impl ActiveJob {
     /// other vectors in the sum. Exact sums over different cohorts would differ by an agency's vector, so the cohort
     /// must be the whole roster and each agency may send only one distinct vector per round. The same vector may be
     /// resent. The budget ledger also rejects a different vector, independently of this check.
-    fn check_exact_sum(
-        &self,
-        ledger: &BudgetLedger,
-        round: u32,
-        cohort: &NodeSet,
-    ) -> Result<(), AttemptFailure> {
+    fn check_exact_sum(&self, cohort: &NodeSet) -> Result<(), AttemptFailure> {
         let full_roster = NodeSet::full(self.job.roster().size());
         if *cohort != full_roster {
             let text = "mode none: only part of the roster is invited".to_owned();
             return Err(AttemptFailure(ReportCode::ProtocolFault, text));
-        }
-        let allows_repeats = self.plan().main().version.repeats_exact_rounds();
-        if !allows_repeats && ledger.is_round_charged(&self.hash_hex(), round) {
-            let text = "mode none: this node has uploaded in this round already".to_owned();
-            return Err(AttemptFailure(ReportCode::AttemptSpent, text));
         }
         Ok(())
     }
@@ -406,8 +396,7 @@ impl ActiveJob {
             )));
             return Ok(running.operation.zero_lanes());
         }
-        let is_repeatable = running.operation.release().is_none()
-            && running.operation.version.repeats_exact_rounds();
+        let is_repeatable = running.operation.release().is_none();
         let round_seed = is_repeatable.then(|| self.round_seed(setup));
         // In a repeatable round without noise, `round_seed` makes the vector deterministic.
         let mut rng = match round_seed {
@@ -474,7 +463,7 @@ impl ActiveJob {
                 };
                 let training_rounds_before =
                     self.job.plan().schedule.training_rounds_in(running.round);
-                let job = Some((&self.job, usize::from(self.own_index.0)));
+                let job = Some((&*self.job, usize::from(self.own_index.0)));
                 let vector = contribution::compute_lanes(
                     AttemptContext {
                         custom_training: None,

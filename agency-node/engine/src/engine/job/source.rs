@@ -45,9 +45,7 @@ impl Engine {
             job: job.hash_hex(),
             agency: self.setup.agency.clone(),
             dataset: spec.dataset.clone(),
-            card: self
-                .card_hash(&spec.dataset, job.job.version().has_extensions())
-                .map(hex::encode),
+            card: self.card_hash(&spec.dataset).map(hex::encode),
             dataset_version: job.dataset_version.registration.clone(),
             approval,
             study,
@@ -56,10 +54,8 @@ impl Engine {
             critical: Vec::new(),
         };
         let statement = match &job.periods {
-            Some(filter) if job.job.version().has_extensions() => {
-                statement.with_periods(&filter.periods)
-            }
-            _ => statement,
+            Some(filter) => statement.with_periods(&filter.periods),
+            None => statement,
         };
         let problem = match statement.sign(&self.setup.identity) {
             Ok((text, signature)) if text.len() <= MAX_SOURCE_BYTES => {

@@ -16,7 +16,7 @@ use tributary_data::dataset::RowStore;
 use tributary_data::periods::PeriodFilter;
 use tributary_job::analyses::Table;
 use tributary_job::plan::{JobTime, TableSize};
-use tributary_job::{Job, Placement};
+use tributary_job::{Job, Placement, RunnableJob};
 use tributary_model_files::tensor_file;
 use tributary_secagg::NodeIndex;
 use tributary_training::Trainer;
@@ -121,7 +121,7 @@ impl Engine {
     /// Collects what is needed to load a job's records in these periods. No query may read the `hidden_columns`.
     pub(super) fn plan_load(
         &self,
-        (job, periods): (Job, Option<PeriodFilter>),
+        (job, periods): (RunnableJob, Option<PeriodFilter>),
         placement: Placement,
         hidden_columns: Vec<String>,
     ) -> Result<PlannedLoad, Deferral> {
@@ -135,7 +135,7 @@ impl Engine {
                 reservations: self.list_reservations(&job, placement),
                 fits_memory: self.fits_memory_with_features(&job),
                 data: job.data_spec().at_agency(&setup.agency),
-                job,
+                job: job.into_job(),
                 periods,
                 placement,
                 flags: Arc::default(),
@@ -168,9 +168,8 @@ impl PlannedLoad {
     pub(super) fn start(self, setup: &EngineSetup, mut previous: JobInput) -> Load {
         let reader = Arc::new(self.0);
         let (guard, job) = (CancelOnDrop(reader.clone()), &reader.preparation.job);
-        let needs_randomness = job.spec().query.as_ref().is_some_and(|query| {
-            query.analysis.is_none() || !job.plan().main().version.resends_analysis_vectors()
-        });
+        let needs_randomness =
+            job.spec().query.as_ref().is_some_and(|query| query.analysis.is_none());
         let rng = needs_randomness.then(&setup.randomness).transpose();
         let task = Task::start(&setup.spawn, move || {
             previous.drop_records(reader.preparation.placement);
@@ -212,14 +211,26 @@ impl Load {
 }
 
 /// Makes a job start from its tensor file, or defers it until the node has fetched that file.
-pub(super) fn with_tensors(setup: &EngineSetup, job: Job) -> Result<Job, Deferral> {
+pub(super) fn with_tensors(setup: &EngineSetup, job: RunnableJob) -> Result<RunnableJob, Deferral> {
     let Some(carried) = job.spec().model.tensor_file() else { return Ok(job) };
     let bytes = (setup.tensor_files)(&carried.file.sha256).ok_or_else(|| {
         let local = "the node fetches the job's tensors from the aggregator".to_owned();
         Deferral::for_operator(Obstacle::Download, local)
     })?;
-    let attached = tensor_file::attach(job, Some(&bytes));
-    Ok(attached.map_err(|error| Refusal::new(RefusalCode::BadManifest, error.to_string()))?)
+    let attached = tensor_file::attach(job.into_job(), Some(&bytes));
+    let attached =
+        attached.map_err(|error| Refusal::new(RefusalCode::BadManifest, error.to_string()))?;
+    Ok(check_runnable(attached)?)
+}
+
+/// Refuses a job that an earlier release has made, and tells the aggregator to upgrade.
+pub(super) fn check_runnable(job: Job) -> Result<RunnableJob, Refusal> {
+    RunnableJob::new(job).map_err(|problem| {
+        let release = env!("CARGO_PKG_VERSION");
+        let text =
+            format!("{problem}; the central team must upgrade the aggregator to release {release}");
+        Refusal::new(RefusalCode::BadManifest, text)
+    })
 }
 
 /// Returns this agency's roster index and the job's dataset.

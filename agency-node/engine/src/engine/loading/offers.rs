@@ -4,9 +4,9 @@
 
 use std::sync::atomic::Ordering;
 
-use tributary_job::{Job, Placement};
+use tributary_job::{Job, Placement, RunnableJob};
 
-use super::{JobInput, Load, with_tensors};
+use super::{JobInput, Load, check_runnable, with_tensors};
 use crate::engine::admission::deferral::Deferral;
 use crate::engine::{ActiveJob, Engine};
 
@@ -69,7 +69,7 @@ impl Engine {
     /// Starts the load of an admitted offer if necessary. Returns the job once that has ended.
     pub(in crate::engine) fn poll_load(
         &mut self,
-        job: &Job,
+        job: &RunnableJob,
         placement: Placement,
     ) -> Result<Option<ActiveJob>, Deferral> {
         if self.offer_loads.blocks(job) {
@@ -98,7 +98,7 @@ impl Engine {
             *self.offer_loads.slot(job) = Some(load);
             return Ok(None);
         }
-        let job = load.preparation().job.clone();
+        let job = check_runnable(load.preparation().job.clone())?;
         let (input, version) = load.join();
         ActiveJob::new(&self.setup, (job, periods), placement, (input, version?)).map(Some)
     }

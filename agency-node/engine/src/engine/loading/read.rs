@@ -161,7 +161,7 @@ impl Reader {
 fn check_base_stages(job: &Job, origin: &str) -> Result<(), Refusal> {
     let is_valid = match job.spec().base_stages.last() {
         Some(last) => last.job_hash == origin,
-        None if !job.version().states_model_total() || job.spec().only_evaluates() => true,
+        None if job.spec().only_evaluates() => true,
         // A job that continues another has that job's base and stages.
         None => job.earlier_stages().iter().any(|stage| stage.job_hash == origin),
     };
@@ -220,16 +220,13 @@ mod tests {
         let mut federation = Federation::new(JOB);
         let origin = federation.job.stages().unwrap().remove(0);
         let other = Stage { job_hash: "ab".repeat(32), ..origin.clone() };
-        for (version, stages, is_accepted) in [
-            (15, vec![origin.clone()], true),
-            (15, vec![other.clone(), origin.clone()], true),
-            (15, vec![origin.clone(), other], false),
-            (15, Vec::new(), false),
-            (14, Vec::new(), true),
+        for (stages, is_accepted) in [
+            (vec![origin.clone()], true),
+            (vec![other.clone(), origin.clone()], true),
+            (vec![origin.clone(), other], false),
+            (Vec::new(), false),
         ] {
-            federation.change(|manifest| {
-                (manifest.version, manifest.spec.base_stages) = (version, stages);
-            });
+            federation.change(|manifest| manifest.spec.base_stages = stages);
             assert_eq!(check_base_stages(&federation.job, &origin.job_hash).is_ok(), is_accepted);
         }
     }

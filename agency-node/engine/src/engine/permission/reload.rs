@@ -186,7 +186,7 @@ impl Engine {
         }
         let version = version.ok()?;
         let is_due = if job.has_records() {
-            let is_scheduled = source.is_database && !is_query && !job.needs_unchanged_table();
+            let is_scheduled = source.is_database && !is_query;
             let is_old = age.is_some_and(|age| age >= self.setup.reread_interval);
             // A round without noise can be repeated only with the same vector.
             let may_repeat = job.cost.is_none()
@@ -228,9 +228,7 @@ impl ActiveJob {
     /// Whether the job's input is from this version. A rewrite with the same contents counts as another version, except for
     /// a job that must keep its rows, whose second reading might differ from the first.
     fn has_read(&self, version: &SourceVersion, ledger: &BudgetLedger) -> bool {
-        let keeps_rows = !self.follows_source(ledger)
-            || self.job.spec().needs_unchanged_tables(self.job.version());
-        if keeps_rows {
+        if !self.follows_source(ledger) {
             version.content == self.dataset_version.content
         } else {
             *version == self.dataset_version
@@ -239,7 +237,7 @@ impl ActiveJob {
 
     /// Drops an outdated snapshot on disk, where deleted records must not stay while the job waits, perhaps for weeks.
     fn drop_stored_records(&mut self) {
-        if self.placement == Placement::Disk && !self.must_stay_loaded() {
+        if self.placement == Placement::Disk {
             self.input.drop_records(self.placement);
         }
     }

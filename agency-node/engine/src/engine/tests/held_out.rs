@@ -1,4 +1,4 @@
-//! Tests that a job continues on a changed table, and that a job of a released manifest version is held instead.
+//! Tests that a job continues on a changed table.
 
 use tributary_job::JobSpec;
 use tributary_secagg::EpochFacts;
@@ -6,11 +6,10 @@ use tributary_wire::session::{FromNode, JobDecision, JobReply, RefusalCode};
 
 use super::consent::{ConsentFixture, refusal_code_of};
 use super::stopping::CertifiedProgress;
-use crate::budget_ledger::{BudgetEntry, BudgetLedger, ChargeEntry};
+use crate::budget_ledger::{BudgetEntry, ChargeEntry};
 use crate::engine::Engine;
-use crate::engine::admission::deferral::Deferral;
 use crate::fixtures::queries::{SHOWN_COLUMNS, card_with};
-use crate::fixtures::{Federation, JOB, TABLE, identity, stored_jobs};
+use crate::fixtures::{Federation, JOB, TABLE};
 
 /// A job with a round of statistics, three of training and one of evaluation.
 fn job_with_evaluation() -> String {
@@ -38,15 +37,12 @@ impl Run {
         self.progress.run_until(&mut self.federation, &self.facts, is_reached);
     }
 
-    /// Restarts agency 0 with another table, and returns whether it continues. The original version is `v1`.
-    fn continues_with(&mut self, version: &str, table: &str) -> bool {
+    /// Restarts agency 0 with another table, and asserts that it continues. The original version is `v1`.
+    fn continue_with(&mut self, version: &str, table: &str) {
         self.federation.change_table(0, table);
         self.set_version(Ok(version));
         self.federation.restart(0);
-        let answer = self.federation.answer(0);
-        let held = Deferral::table_changed(String::new()).to_job_decision();
-        assert!(answer == JobDecision::Accepted || answer == held, "{answer:?}");
-        answer == JobDecision::Accepted
+        assert_eq!(self.federation.answer(0), JobDecision::Accepted);
     }
 
     fn set_version(&self, version: Result<&str, &str>) {
@@ -81,25 +77,15 @@ fn after_rounds(rounds: u32) -> Run {
     Run::after_rounds(Federation::new(&job_with_evaluation()).accepted(), rounds)
 }
 
-/// Runs a job of an earlier manifest version.
-fn released(job: &str, version: u32, has_databases: bool, rounds: u32) -> Run {
-    let mut federation = Federation::with_manifest_version(job, vec![TABLE.to_owned(); 5], version);
-    federation.has_databases = has_databases;
-    federation.restart(0);
-    Run::after_rounds(federation.accepted(), rounds)
-}
-
 /// Each agency holds 2,000 equal records, about half of which are held out. The noise in the total is far smaller.
 #[test]
 fn the_records_of_a_changed_table_are_in_the_evaluation() {
     let job = format!("{}noise_multiplier = 4.0\nevery = 1\n", job_with_evaluation());
     let table = |rows| format!("x,y\n{}", "1,0\n".repeat(rows));
     let evaluated_records = |version: &str, rows| {
-        let newest = tributary_job::version::MANIFEST_VERSION;
-        let federation =
-            Federation::with_declared_records(2000, &job, vec![table(2000); 5], newest);
+        let federation = Federation::with_declared_records(2000, &job, vec![table(2000); 5]);
         let mut run = Run::after_rounds(federation.accepted(), 3);
-        assert!(run.continues_with(version, &table(rows)));
+        run.continue_with(version, &table(rows));
         run.finish();
         assert!(run.charges().iter().all(|charge| charge.table.is_empty()));
         // All records fall into one bin of the histograms, which precede the loss.
@@ -108,21 +94,6 @@ fn the_records_of_a_changed_table_are_in_the_evaluation() {
     };
     let share = evaluated_records("v2", 1000) / evaluated_records("v1", 2000);
     assert!((share - 0.9).abs() < 0.02, "{share}");
-}
-
-#[test]
-fn job_of_a_released_manifest_is_held_until_its_file_is_back() {
-    let mut run = released(&job_with_evaluation(), 15, false, 2);
-    assert!(run.continues_with("v1", TABLE));
-    assert!(!run.continues_with("v2", &format!("{TABLE}4,1\n")));
-    run.progress.run_round(&mut run.federation, &run.facts, 0, true);
-    assert_eq!(run.charges().len(), 2);
-
-    let mut run = released(&job_with_evaluation(), 15, false, 2);
-    assert!(!run.continues_with("v2", TABLE));
-    run.set_version(Ok("v1"));
-    assert_eq!(run.reconsider(), JobDecision::Accepted);
-    run.finish();
 }
 
 #[test]
@@ -157,18 +128,13 @@ fn job_with_a_key_ends_with_the_confirmation_under_which_it_was_charged() {
 }
 
 #[test]
-fn any_rereading_of_a_database_holds_a_job_of_a_released_manifest() {
-    released(&job_with_evaluation(), 15, true, 2).finish();
-    assert!(!released(&job_with_evaluation(), 15, true, 2).continues_with("v1", TABLE));
-}
-
-/// The statistics round uses all records, and the two parts are charged separately only from manifest version 12.
-#[test]
-fn table_may_change_while_the_cost_does_not_rely_on_the_split() {
-    let evaluated = job_with_evaluation();
-    for (job, version, rounds) in [(JOB, 12, 2), (&*evaluated, 11, 2), (&*evaluated, 15, 1)] {
-        let mut run = released(job, version, true, rounds);
-        assert!(run.continues_with("v2", &format!("{TABLE}4,1\n")), "{version}");
+fn job_continues_on_a_changed_database() {
+    for job in [JOB, &job_with_evaluation()] {
+        let mut federation = Federation::new(job);
+        federation.has_databases = true;
+        federation.restart(0);
+        let mut run = Run::after_rounds(federation.accepted(), 2);
+        run.continue_with("v2", &format!("{TABLE}4,1\n"));
         run.finish();
     }
 }
@@ -203,30 +169,4 @@ fn approval_of_the_changed_table_continues_the_job() {
     let mut run = Run { federation: fixture.federation, facts, progress };
     assert_eq!(run.reconsider(), JobDecision::Accepted);
     run.finish();
-}
-
-/// Release 0.5.0 stored the table's fingerprint beside the job, and named no table in a charge.
-#[test]
-fn job_of_an_earlier_release_continues_only_on_its_pinned_table() {
-    let run = released(&job_with_evaluation(), 14, false, 2);
-    let federation = &run.federation;
-    let mut ledger = BudgetLedger::replay(&federation.ledger_entries(0)[..2]).unwrap();
-    let job = federation.engines[0].job().unwrap();
-    for charge in run.charges() {
-        let curve = &job.cost.as_ref().unwrap().releases[&charge.kind].curve;
-        let unnamed = ChargeEntry { table: String::new(), ..charge };
-        ledger.charge("d", unnamed, Some(curve), &federation.time.0, &identity(1)).unwrap();
-    }
-    let data = crate::fixtures::groups::data(federation, 0);
-    let pin = |version: &str| {
-        let parts = [version.as_bytes(), &data.split_keys_hash()];
-        Some(tributary_secagg::hash("tributary/held-out/v1", &parts).to_string())
-    };
-    for (held_out, expected) in [(pin("v1"), true), (pin("v0"), false), (None, false)] {
-        let mut stored = stored_jobs(&federation.persisted[0]).remove(0);
-        stored.held_out = held_out;
-        let mut engine = Engine::new(federation.setup(0), BudgetLedger::replay(&[]).unwrap());
-        engine.resume(&stored).unwrap();
-        assert_eq!(engine.job().unwrap().check_table(&ledger).is_ok(), expected);
-    }
 }

@@ -218,9 +218,8 @@ fn details(sent: &[FromNode]) -> Vec<Option<RefusalDetail>> {
 }
 
 fn with_large_tables() -> Federation {
-    let version = tributary_job::version::MANIFEST_VERSION;
     let job = JOB.replace("delta = 1e-6", "delta = 1e-10");
-    Federation::with_declared_records(50_000_000, &job, vec![TABLE.into(); 5], version)
+    Federation::with_declared_records(50_000_000, &job, vec![TABLE.into(); 5])
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod keys;
 mod loading;
 mod neighbours;
 mod offers;
+mod outdated;
 mod personal;
 mod precedence;
 mod projects;

@@ -2,13 +2,12 @@
 //! statements and reports, the length of its ledger, and the number and sizes of its masked frames.
 //!
 //! The exceptions are held constant: the declared count, the columns, whether the source can be read, when it is rewritten,
-//! and the time. A change of a file is also revealed by a job that needs an unchanged table (`held_out.rs`, `queries.rs`), and
+//! and the time. A change of a file is also revealed by an analysis, which needs an unchanged table (`queries.rs`), and
 //! by an approval of one version (`consent/`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_catalogue::DatasetCard;
-use tributary_job::version::MANIFEST_VERSION;
 use tributary_secagg::NodeSet;
 use tributary_wire::session::{FromNode, JobDecision};
 
@@ -32,8 +31,6 @@ const SAME_AND_SMALLER: [[&str; 2]; 2] = [[ROWS, ROWS], [ROWS, "a,1,0\nb,2,1\nc,
 enum Source {
     File,
     Database,
-    /// A database whose changes the node detects by a fingerprint of the rows, as release 0.6.0 did.
-    FingerprintedDatabase,
     /// A file whose stated version is a hash of its contents, as in release 0.7.0.
     HashedFile,
     /// A file that the node reads again only if its contents differ, as release 0.7.0 did.
@@ -49,7 +46,7 @@ fn export(federation: &mut Federation, source: Source, rows: &str) {
     federation.change_table(0, &table(rows));
     let datasets = federation.setup(0).datasets;
     federation.engines[0].replace_datasets(datasets);
-    if matches!(source, Source::Database | Source::FingerprintedDatabase) {
+    if source == Source::Database {
         return;
     }
     let content = tributary_secagg::hash("test", &[rows.as_bytes()]).to_string();
@@ -76,9 +73,8 @@ fn reconnect(federation: &mut Federation) {
 }
 
 /// Has all agencies accept a job, for which agency 0 has these rows.
-fn accept(job: &str, (version, declared): (u32, u64), source: Source, rows: &str) -> Federation {
-    let mut federation =
-        Federation::with_declared_records(declared, job, vec![table(ROWS); 5], version);
+fn accept(job: &str, declared: u64, source: Source, rows: &str) -> Federation {
+    let mut federation = Federation::with_declared_records(declared, job, vec![table(ROWS); 5]);
     federation.has_databases = source == Source::Database;
     export(&mut federation, source, rows);
     reconnect(&mut federation);
@@ -86,10 +82,10 @@ fn accept(job: &str, (version, declared): (u32, u64), source: Source, rows: &str
 }
 
 /// Runs a job whose table is replaced after the first evaluation, and returns all that agency 0 has sent.
-fn training(data: &str, version: u32, source: Source, [before, after]: [&str; 2]) -> Vec<String> {
+fn training(data: &str, source: Source, [before, after]: [&str; 2]) -> Vec<String> {
     let job = JOB.replace("[data]", &format!("[data]\n{data}")).replace("rounds = 3", "rounds = 2");
     let job = format!("{job}\n[evaluation]\nholdout = 0.5\nbins = 4\nevery = 1\n");
-    let mut federation = accept(&job, (version, 10), source, before);
+    let mut federation = accept(&job, 10, source, before);
     let facts = federation.agree_keys(1);
     let mut progress = CertifiedProgress::initial(&federation);
     progress.run_until(&mut federation, &facts, |done| done.state.completed == 3);
@@ -108,8 +104,8 @@ fn training(data: &str, version: u32, source: Source, [before, after]: [&str; 2]
 }
 
 /// Returns what agency 0 sends for a query or an analysis whose table is replaced before its first round.
-fn query(job: &str, version: u32, source: Source, [before, after]: [&str; 2]) -> Vec<String> {
-    let mut federation = accept(job, (version, 10), source, before);
+fn query(job: &str, source: Source, [before, after]: [&str; 2]) -> Vec<String> {
+    let mut federation = accept(job, 10, source, before);
     let facts = federation.agree_keys(1);
     export(&mut federation, source, after);
     federation.attempt(0, &facts, NodeSet::full(5));
@@ -120,7 +116,7 @@ fn query(job: &str, version: u32, source: Source, [before, after]: [&str; 2]) ->
 /// Returns what agency 0 sends when the table of a job is replaced that is large enough to announce its preparation.
 fn large_refresh(source: Source, [before, after]: [&str; 2]) -> Vec<String> {
     let job = JOB.replace("delta = 1e-6", "delta = 1e-10");
-    let mut federation = accept(&job, (MANIFEST_VERSION, 50_000_000), source, before);
+    let mut federation = accept(&job, 50_000_000, source, before);
     export(&mut federation, source, after);
     federation.reconsider(0);
     federation.transcript
@@ -150,26 +146,24 @@ fn neighbouring_tables_differ_in_nothing_that_is_sent_without_noise() {
     for data in ["key_column = \"id\"", "refreshable = true"] {
         for source in [Source::File, Source::Database] {
             let case = format!("{data} {source:?}");
-            assert_alike(&case, |tables| training(data, MANIFEST_VERSION, source, tables));
+            assert_alike(&case, |tables| training(data, source, tables));
         }
     }
-    assert_alike("unchanged tables", |tables| training("", 15, Source::Database, tables));
+    assert_alike("no key", |tables| training("", Source::Database, tables));
 }
 
 #[test]
 fn neighbouring_files_give_queries_analyses_and_preparations_the_same_frames() {
-    // A query has the oldest manifest version that can express it.
-    for (job, version) in [(QUERY_JOB, 5), (QUERY_JOB, MANIFEST_VERSION), (&analysis_job(), 14)] {
-        assert_alike(job, |tables| query(job, version, Source::File, tables));
+    for job in [QUERY_JOB, &analysis_job()] {
+        assert_alike(job, |tables| query(job, Source::File, tables));
     }
     assert_alike("large", |tables| large_refresh(Source::File, tables));
 }
 
 #[test]
 fn a_fingerprint_of_the_rows_would_reveal_one_record() {
-    assert!(reveals_a_record(|tables| training("", 15, Source::FingerprintedDatabase, tables)));
     let data = "refreshable = true";
-    assert!(reveals_a_record(|tables| training(data, 16, Source::HashedFile, tables)));
-    assert!(reveals_a_record(|tables| query(QUERY_JOB, 16, Source::HashedFile, tables)));
+    assert!(reveals_a_record(|tables| training(data, Source::HashedFile, tables)));
+    assert!(reveals_a_record(|tables| query(QUERY_JOB, Source::HashedFile, tables)));
     assert!(reveals_a_record(|tables| large_refresh(Source::ComparedFile, tables)));
 }

@@ -312,29 +312,23 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
     }
 }
 
-/// An honest aggregator never uses a manifest version that is too old for the job's settings. For example, with
-/// `corrupt_fraction = 0.0` the thresholds of version 1 assume no colluders.
+/// An aggregator must not be able to choose the weaker guarantees of an earlier release.
 #[test]
-fn outdated_manifest_is_refused_unless_its_job_was_already_accepted() {
-    let job_with_zero_corrupt_fraction = format!("{JOB}corrupt_fraction = 0.0\n");
-    let job_without_negative_label = JOB.replace(", negative = \"0\"", "");
-    for (job, version) in [(&job_with_zero_corrupt_fraction, 1), (&job_without_negative_label, 2)] {
-        let federation = |version| {
-            let tables = vec![TABLE.to_owned(); 5];
-            Federation::with_manifest_version(job, tables, version)
+fn job_of_an_earlier_release_is_refused_until_the_aggregator_is_upgraded() {
+    let mut training = Federation::new(JOB);
+    training.change(|manifest| manifest.version = 18);
+    let query = Federation::new(&QUERY_JOB.replace("version14", "version13"));
+    for (mut federation, cause) in
+        [(training, "manifest version 18"), (query, "statistical methods")]
+    {
+        let JobDecision::Refused { code, text, .. } = federation.answer(0) else {
+            panic!("accepted")
         };
-        assert_eq!(federation(version + 1).answer(0), JobDecision::Accepted);
-        let mut older = federation(version);
-        let JobDecision::Refused { code, text, .. } = older.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::BadManifest);
-        let expected_text = format!("requires version {}", version + 1);
-        assert!(text.to_string().contains(&expected_text), "{text}");
-        let manifest = older.job.text().to_owned();
-        let (epoch, start, state, answered, client_state) = (None, None, None, None, None);
-        let stored =
-            StoredJob { manifest, epoch, start, state, answered, client_state, held_out: None };
-        older.engines[0].resume(&stored).unwrap();
-        assert_eq!(older.answer(0), JobDecision::Accepted);
+        for expected in [cause, "must upgrade the aggregator to release"] {
+            assert!(text.as_str().contains(expected), "{text}");
+        }
+        assert_eq!(federation.ledger_entries(0).len(), 1, "nothing may be reserved");
     }
 }
 
@@ -349,7 +343,6 @@ fn unresumable_job_is_refused_and_blocks_training_until_it_ends() {
         state: None,
         answered: None,
         client_state: None,
-        held_out: None,
     };
     federation.engines[0].resume(&stored).unwrap_err();
     assert!(federation.engines[0].job().is_none());

@@ -8,15 +8,18 @@ use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
 use super::scaffold::{client_state, quorum_certificate, send_certified_state};
 use crate::engine::{AgencyModel, StateChange, StoredJob};
-use crate::fixtures::certified::{certify, federation_with_keys, job, open};
+use crate::fixtures::certified::{certify, federation_with_keys, open, personal_job};
 use crate::fixtures::{Federation, outgoing_messages, stored_jobs};
 
 /// Returns a federation that has agreed on keys for a logistic regression with a personalised intercept.
 fn federation() -> (Federation, EpochFacts) {
-    let job = job()
-        .replace("scaffold = true\n", "")
-        .replace("rounds = 3", "rounds = 3\npersonal = [\"layers.0.bias\"]");
-    federation_with_keys(&job)
+    federation_with_keys(&personal_job())
+}
+
+/// Like [`federation`], with noise that protects each agency's whole update, so that agencies may drop out.
+fn federation_with_noise() -> (Federation, EpochFacts) {
+    let job = personal_job().replace("mode = \"none\"", "mode = \"silo\"\nnoise_multiplier = 4.0");
+    federation_with_keys(&format!("{job}always_allow_dropouts = true\n"))
 }
 
 fn initial_personal_tensors(federation: &Federation) -> Vec<f32> {
@@ -35,7 +38,7 @@ fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
     let (mut federation, epoch_facts) = federation();
     let initial = initial_personal_tensors(&federation);
     // The intercept is the only personalised parameter, and the single weight is the only aggregated one.
-    assert_eq!((initial.len(), federation.job.plan().main().vector_len), (1, 1));
+    assert_eq!((initial.len(), federation.job.plan().main().value_count()), (1, 1));
     let mut attempt = open(&mut federation, &epoch_facts, None);
     for i in 0..5 {
         assert_eq!(
@@ -69,7 +72,7 @@ fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
 /// One node is killed after its vector has entered the sum, and another node's vector never arrives.
 #[test]
 fn personal_tensor_update_survives_a_restart_and_is_not_applied_at_a_dropout() {
-    let (mut federation, epoch_facts) = federation();
+    let (mut federation, epoch_facts) = federation_with_noise();
     let initial = initial_personal_tensors(&federation);
     let mut attempt = open(&mut federation, &epoch_facts, Some(4));
     federation.restart(2);
@@ -88,7 +91,7 @@ fn personal_tensor_update_survives_a_restart_and_is_not_applied_at_a_dropout() {
 /// tensors, because they bias no other agency's model.
 #[test]
 fn node_that_missed_rounds_continues_with_its_personal_tensors() {
-    let (mut federation, epoch_facts) = federation();
+    let (mut federation, epoch_facts) = federation_with_noise();
     let attempt = open(&mut federation, &epoch_facts, None);
     let later_state = ModelState { completed: 2, ..attempt.next };
     let certificate = quorum_certificate(&federation, &later_state);
@@ -139,15 +142,8 @@ fn unresumable_job_keeps_its_personal_tensors() {
         }
         _ => None,
     });
-    let stored = StoredJob {
-        manifest,
-        epoch: None,
-        start: None,
-        state,
-        answered: None,
-        client_state: None,
-        held_out: None,
-    };
+    let stored =
+        StoredJob { manifest, epoch: None, start: None, state, answered: None, client_state: None };
     let problem = AgencyModel::from_stored(&stored).err().unwrap();
     assert!(matches!(problem, crate::engine::AgencyModelError::TensorsMissing), "{problem}");
     let mut engine = crate::engine::Engine::new(

@@ -25,14 +25,14 @@ fn charter() -> Study {
     Study { charter: true, ..cardio_study("Hearts") }
 }
 
-/// Offers a charter to all agencies and assigns the fixture's job to the project `cardio`, which needs manifest
-/// version 12. Returns the charter's hash.
+/// Offers a charter to all agencies and assigns the fixture's job to the project `cardio`.
+/// Returns the charter's hash.
 fn assign_to_project(fixture: &mut ConsentFixture, charter: &Study) -> String {
     let hash = attach_study_to_job(fixture, charter);
     let project = Some("cardio".to_owned());
-    fixture.federation.change(|manifest| {
-        (manifest.version, manifest.spec.study, manifest.spec.project) = (12, None, project)
-    });
+    fixture
+        .federation
+        .change(|manifest| (manifest.spec.study, manifest.spec.project) = (None, project));
     hash
 }
 
@@ -124,7 +124,7 @@ fn leaving_a_project_stops_its_charges_and_queries() {
     assert!(charge_count(&fixture) == 0 && fixture.federation.engines[0].job().is_none());
     fixture.federation.change(|manifest| {
         replace_with_query(manifest);
-        (manifest.version, manifest.spec.project) = (12, Some("cardio".into()));
+        manifest.spec.project = Some("cardio".into());
     });
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::OutsideProject);
 }
@@ -269,9 +269,7 @@ fn study_depends_on_its_project_and_covers_only_project_jobs() {
         RefusalCode::UnknownStudy,
         "the job names no project"
     );
-    fixture
-        .federation
-        .change(|manifest| (manifest.version, manifest.spec.project) = (12, Some("cardio".into())));
+    fixture.federation.change(|manifest| manifest.spec.project = Some("cardio".into()));
     assert_eq!(fixture.answer(), JobDecision::Accepted);
     revoke(&mut fixture, &project);
     assert_eq!(single_study_answer(&offer(&mut fixture, &project_study)).0, StudyAnswer::Refused);

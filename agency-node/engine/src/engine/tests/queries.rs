@@ -183,7 +183,7 @@ fn auto_approved_query_may_read_only_columns_on_the_card() {
     );
 }
 
-/// Returns a federation that has accepted an analysis with the methods of manifest version 14.
+/// Returns a federation that has accepted an analysis.
 fn with_analysis() -> Federation {
     Federation::with_tables(&analysis_job(), vec![table(); 5]).accepted()
 }

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
-use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_training::cache::{CacheStatus, RecordCache};
 use tributary_training::{Batch, BuiltInTrainer, ClippedSum, Rows, Trainer, TrainerError};
 
@@ -91,7 +90,7 @@ fn measure_work(capacity: usize, training_settings: &str, restart: Option<u32>) 
 
 fn measure_job(job: &str, rows: &str, capacity: usize, restart: Option<u32>) -> Vec<(u64, u64)> {
     let tables = vec![format!("x,y\n{rows}"); 5];
-    let mut federation = Federation::with_declared_records(1000, job, tables, MANIFEST_VERSION);
+    let mut federation = Federation::with_declared_records(1000, job, tables);
     let shared = SharedCache::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
     setup.trainers = Arc::new(move |job, _| {

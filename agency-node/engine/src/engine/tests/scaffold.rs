@@ -9,7 +9,7 @@ use tributary_wire::session::{JobEnd, JobOutcome, ReportCode, StateChunk, ToNode
 
 use crate::engine::StateChange;
 use crate::fixtures::certified::{certify, federation_with_keys, job, open};
-use crate::fixtures::{Federation, TABLE, outgoing_messages};
+use crate::fixtures::{Federation, outgoing_messages};
 
 fn federation() -> (Federation, EpochFacts) {
     federation_with_keys(&job())
@@ -125,23 +125,9 @@ fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
     assert_eq!(client_state(&federation, 2), after);
 }
 
-#[test]
-fn dropout_keeps_its_previous_control_variate() {
-    let (mut federation, epoch_facts) = federation();
-    let mut attempt = open(&mut federation, &epoch_facts, Some(4));
-    let result_certificate = certify(&mut federation, &mut attempt);
-    send_certified_state(&mut federation, 4, &attempt.next, &result_certificate);
-    assert!(is_zero(&client_state(&federation, 4)));
-    assert!(!is_zero(&client_state(&federation, 0)));
-    assert_variates_consistent(&federation, &attempt.next);
-    federation.restart(4);
-    assert!(is_zero(&client_state(&federation, 4)));
-}
-
-/// Returns a valid certificate of `state` for a fictitious attempt whose survivors and signers exclude the first
-/// agency.
+/// Returns a valid certificate of `state` for a fictitious attempt of all agencies, which the first has not signed.
 pub(super) fn quorum_certificate(federation: &Federation, state: &ModelState) -> ResultQc {
-    let survivors = NodeSet::from_nodes(5, (1..5).map(NodeIndex));
+    let survivors = NodeSet::full(5);
     let (digest, state_hash) = (Digest([7; 32]), state.hash(&federation.job.hash()));
     let signature = |i: usize| {
         let ack = ResultAck {
@@ -193,8 +179,7 @@ fn state_with_adam_moments_can_be_transferred() {
     let adam = job()
         .replace("scaffold = true\n", "")
         .replace("rounds = 3", "rounds = 3\noptimiser = \"adam\"\nmomentum = 0.9");
-    let mut federation =
-        Federation::with_manifest_version(&adam, vec![TABLE.to_owned(); 5], 1).accepted();
+    let mut federation = Federation::new(&adam).accepted();
     federation.agree_keys(1);
     let initial = federation.job.initial_state();
     assert!(initial.second_moment.is_some());
@@ -232,7 +217,6 @@ fn control_variate_is_required_in_states_and_dropped_when_the_job_ends() {
         }),
         answered: None,
         client_state: None,
-        held_out: None,
     };
     let problem = federation.engines[1].resume(&stored).unwrap_err();
     assert!(problem.to_string().contains("control variate"), "{problem}");

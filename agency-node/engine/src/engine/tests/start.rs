@@ -2,7 +2,6 @@
 //! accepted, and an interrupted transfer is repeated in full.
 
 use tributary_job::spec::ComparedSpec;
-use tributary_job::version::FRESH_VERSION;
 use tributary_job::{ModelState, Start};
 use tributary_secagg::{
     Digest, EpochFacts, NodeSet, ResultQc, RoundView, ServerMessage, ServerRound,
@@ -14,7 +13,7 @@ use super::scaffold::{assert_variates_consistent, quorum_certificate};
 use crate::consent::{Consent, Decision};
 use crate::engine::StateChange;
 use crate::fixtures::certified::{certify, open_from};
-use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, outgoing_messages, policy};
+use crate::fixtures::{Federation, JOB, job_without_noise, outgoing_messages, policy};
 use crate::policy::Policy;
 
 /// A finished job with its last certified state.
@@ -26,8 +25,9 @@ struct FinishedJob {
 
 impl FinishedJob {
     fn new(job: &str) -> Self {
-        let federation =
-            Federation::with_manifest_version(job, vec![TABLE.to_owned(); 5], FRESH_VERSION);
+        // A model of an earlier release can still be continued.
+        let mut federation = Federation::new(job);
+        federation.change(|manifest| manifest.version = 3);
         let mut state = federation.job.initial_state();
         state.completed = 2;
         state.parameters[0] = 7.5;

@@ -124,8 +124,7 @@ fn study_is_stored_once_and_answered_on_each_status_change() {
         (StudyAnswer::UnknownDataset, 0)
     );
     // In the next session, the aggregator offers no studies of an unavailable dataset, so the node sends its answers to
-    // those studies unprompted. The node does so only after it has been offered some study, because older aggregators
-    // do not support study replies.
+    // those studies unprompted. The node does so when it is first offered a study.
     fixture.federation.engines[0].hello("again");
     let welcome = Welcome {
         protocol_version: PROTOCOL_VERSION,

@@ -1,11 +1,12 @@
 //! Tests which uploads are charged, and how many times a node may upload a vector for the same round.
 
 use tributary_job::Operation;
-use tributary_secagg::NodeSet;
+use tributary_secagg::messages::SignedMessage as _;
+use tributary_secagg::{NodeSet, RoundStart, ServerMessage, ServerRound};
 use tributary_wire::session::ReportCode;
 
 use crate::budget_ledger::BudgetEntry;
-use crate::fixtures::{Federation, JOB, TABLE, job_without_noise};
+use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, outgoing_messages};
 
 /// Returns the round and attempt number of each upload that agency `i` charged to its budget ledger.
 fn uploads(federation: &Federation, i: usize) -> Vec<(u32, u16)> {
@@ -18,13 +19,10 @@ fn uploads(federation: &Federation, i: usize) -> Vec<(u32, u16)> {
     federation.ledger_entries(i).iter().filter_map(attempts).collect()
 }
 
-fn version_1_federation(job: &str) -> Federation {
-    Federation::with_manifest_version(job, vec![TABLE.to_owned(); 5], 1)
-}
-
 #[test]
 fn noise_free_round_may_be_repeated_only_with_the_same_vector() {
     let mut federation = Federation::new(&job_without_noise()).accepted();
+    assert!(federation.engines[0].ledger().status("d").unwrap().unprotected);
     let (epoch_facts, full_cohort) = (federation.agree_keys(1), NodeSet::full(5));
     federation.attempt(0, &epoch_facts, full_cohort.clone());
     (0..5).for_each(|i| federation.restart(i));
@@ -62,9 +60,20 @@ fn noise_free_round_may_be_repeated_only_with_the_same_vector() {
 #[test]
 fn noise_free_round_rejects_a_partial_cohort() {
     let partial_cohort = NodeSet::from_nodes(5, (0..4).map(tributary_secagg::NodeIndex));
-    let mut noise_free = version_1_federation(&job_without_noise()).accepted();
+    let mut noise_free = Federation::new(&job_without_noise()).accepted();
     let epoch_facts = noise_free.agree_keys(1);
-    noise_free.attempt(0, &epoch_facts, partial_cohort.clone());
+    // An honest aggregator's state machine opens no such attempt, so the test alters its message.
+    let (_, out) =
+        ServerRound::open(&noise_free.server(), &epoch_facts, noise_free.view(0), NodeSet::full(5))
+            .unwrap();
+    let ServerMessage::RoundStart(start) = outgoing_messages(out).remove(0).1 else {
+        panic!("no start")
+    };
+    let start = RoundStart { cohort: partial_cohort.clone(), ..start };
+    let start = ServerMessage::RoundStart(start.signed_by(&noise_free.aggregator));
+    assert!((0..4).all(|i| noise_free.deliver_message(i, &start).is_empty()));
+    let refusals = noise_free.notes.iter().filter(|note| note.contains("only part of the roster"));
+    assert_eq!(refusals.count(), 4);
     assert_eq!(noise_free.reports, [0, 1, 2, 3].map(|i| (i, ReportCode::ProtocolFault)));
     assert!((0..5).all(|i| uploads(&noise_free, i).is_empty()));
     // With noise, a subset of the roster is allowed, down to the minimum number of survivors.
@@ -72,24 +81,6 @@ fn noise_free_round_rejects_a_partial_cohort() {
     let epoch_facts = noisy.agree_keys(1);
     let server = noisy.attempt(0, &epoch_facts, partial_cohort.clone());
     assert_eq!(server.survivors(), Some(&partial_cohort));
-}
-
-#[test]
-fn noise_free_round_of_manifest_version_1_is_uploaded_once_across_restarts_and_epochs() {
-    let mut federation = version_1_federation(&job_without_noise()).accepted();
-    assert!(federation.engines[0].ledger().status("d").unwrap().unprotected);
-    let epoch_facts = federation.agree_keys(1);
-    let full_cohort = NodeSet::full(5);
-    federation.attempt(0, &epoch_facts, full_cohort.clone());
-    assert!((0..5).all(|i| uploads(&federation, i) == [(0, 0)]));
-    federation.attempt(1, &epoch_facts, full_cohort.clone());
-    assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
-    federation.reports.clear();
-    (0..5).for_each(|i| federation.restart(i));
-    let epoch_facts = federation.agree_keys(2);
-    federation.attempt(2, &epoch_facts, full_cohort);
-    assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
-    assert!((0..5).all(|i| uploads(&federation, i) == [(0, 0)]));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use tributary_render::Section;
 use crate::consent::Requester;
 
 /// Adds the full name, organisation and email address of the requester to a section, once for each party that asserts
-/// them. Older aggregators send no `requester`.
+/// them.
 pub(super) fn describe(section: Section, requester: Option<&Requester>) -> Section {
     let Some(requester) = requester else {
         return section.paragraph(

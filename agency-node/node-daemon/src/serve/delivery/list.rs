@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use tonic::Code;
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_model_files::release_list::{CURRENT, Release, ReleaseList};
 use tributary_transport::membership_client;
@@ -92,8 +91,6 @@ impl Collector {
             .context("the aggregator did not answer in time")?
         {
             Ok(reply) => Ok(reply.into_inner()),
-            // Aggregators up to 0.6.0 keep no list.
-            Err(status) if status.code() == Code::Unimplemented => Ok(FollowReply::default()),
             Err(status) => Err(anyhow::Error::msg(Text::clipped(status.message()).into_string())),
         }
     }

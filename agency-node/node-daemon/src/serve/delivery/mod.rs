@@ -1,5 +1,5 @@
 //! Collects the releases in this agency's signed list, beside a session. The node also asks about its own ended jobs: the
-//! answer says why one is not listed, and aggregators up to 0.6.0 keep no list.
+//! answer says why one is not listed.
 //!
 //! The node asks for what it lacks, so it needs no special case for having been away, restarted or restored. Only a
 //! release that passes [verification](crate::state::releases::verify) is stored.

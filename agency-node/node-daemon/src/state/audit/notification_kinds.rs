@@ -3,7 +3,7 @@
 use tributary_daemon::notifications::EventSummary;
 use tributary_engine::audit::Event;
 use tributary_ledger::Entry;
-use tributary_wire::reasons::released;
+use tributary_wire::reasons::stored;
 use tributary_wire::session::JobOutcome;
 
 /// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a job or study
@@ -43,7 +43,7 @@ fn kind(event: &Event) -> Option<&'static str> {
         | Event::JobPaused { .. }
         | Event::JobHeld { .. } => "waits",
         Event::JobRefused { .. } => "refused",
-        Event::JobEnded { outcome, .. } => match released::parse_outcome(outcome) {
+        Event::JobEnded { outcome, .. } => match stored::parse_outcome(outcome) {
             Some(JobOutcome::Completed) => "ended",
             Some(JobOutcome::Cancelled) => "cancelled",
             _ => "failed",

@@ -265,8 +265,8 @@ impl Storage {
         };
         // Read from one snapshot, because a running daemon may be writing a job's next training state.
         let mut transaction = self.pool.begin().await?;
-        let select = "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, hash, start, \
-                      held_out FROM job WHERE coalesce(hash = ?, outcome IS NULL) ORDER BY rowid";
+        let select = "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, hash, start \
+                      FROM job WHERE coalesce(hash = ?, outcome IS NULL) ORDER BY rowid";
         let rows = sqlx::query(select).bind(hash).fetch_all(&mut *transaction).await?;
         let mut jobs = Vec::with_capacity(rows.len());
         for row in rows {
@@ -290,7 +290,6 @@ impl Storage {
                 answered,
                 client_state: read_chunked(&mut transaction, (&job, CLIENT_STATE), row.try_get(6)?)
                     .await?,
-                held_out: row.try_get(9)?,
             });
         }
         Ok(jobs)

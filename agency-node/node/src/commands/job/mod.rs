@@ -232,7 +232,6 @@ mod tests {
             state: None,
             answered: None,
             client_state: None,
-            held_out: None,
         };
         let hex = hex::encode(stored.hash());
         let cost = crate::fixtures::cost(&[(Operation::Training, 10.0, 2)]);

@@ -8,11 +8,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use toml::Value;
+use tributary_engine::policy::ROSTER_CORRUPT_FRACTION;
 use tributary_job::Operation;
 use tributary_job::spec::PrivacyMode;
 use tributary_settings::edit;
 
-use super::preset::ROSTER_CORRUPT_FRACTION;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::policy::Policy;

@@ -3,16 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
+use tributary_engine::policy::ROSTER_CORRUPT_FRACTION;
 use tributary_job::Operation;
 use tributary_job::spec::{DEFAULT_JOB_EPSILON, PrivacyMode};
 
 use super::models;
-
-/// The presets' `approval.roster_corrupt_fraction`. A job of all agencies tolerates this fraction by default.
-pub(crate) const ROSTER_CORRUPT_FRACTION: f64 = 0.2;
-
-/// The presets' `min_manifest_version`, that of release 0.5.0.
-pub(crate) const MIN_MANIFEST_VERSION: u32 = 14;
 
 /// The most epsilon that the preset `models` lets small queries spend in a year, so that the budget remains for models.
 const MAX_AUTOMATIC_EPSILON_BESIDE_MODELS: f64 = 2.0;
@@ -133,7 +128,6 @@ impl Preset {
              max_epsilon_per_job = {per_job:?}\n\
              max_epsilon_per_year = {epsilon_limit:?}\n\
              max_delta = 1e-6\n\
-             min_manifest_version = {MIN_MANIFEST_VERSION}\n\
              min_survivors = {survivors}\n\
              min_colluders = 1\n\
              max_rounds = 1000\n\

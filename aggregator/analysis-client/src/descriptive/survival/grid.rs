@@ -104,11 +104,7 @@ impl GridArgs {
              an earlier --until"
         );
         let count = ratio.ceil() as u32;
-        if self.every.is_none()
-            && self.intervals.is_none()
-            && !schema.is_exact
-            && schema.methods.has_uneven_survival_grid()
-        {
+        if self.every.is_none() && self.intervals.is_none() && !schema.is_exact {
             return Ok(default_ends(width, count, end, is_whole));
         }
         if self.until.is_none() || ratio.fract() == 0.0 {

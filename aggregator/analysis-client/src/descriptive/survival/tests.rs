@@ -263,14 +263,11 @@ fn a_time_in_another_unit_and_a_comparison_equal_the_plain_columns() {
         ("Surv(time / 4, event) ~ arm == 'b'", "I(arm == \"b\")"),
     ] {
         let request = parse::<SurvivalArgs>(&[formula]).unwrap();
-        let mut outcome = run(&request, &rows, 0.0, &mut Random(0)).unwrap();
+        let outcome = run(&request, &rows, 0.0, &mut Random(0)).unwrap();
         let json = outcome.report().unwrap().json;
         assert_close(&json["log_rank"]["statistic"], 16.792_941);
         assert_close(&json["curves"][1]["median"]["estimate"], 2.0);
         assert!(json["by"][0] == name && json["curves"][1]["group"] == "true", "{json:?}");
-        outcome.context.methods = tributary_analysis_rounds::Methods::Version13;
-        let error = outcome.analysis.method().shape(&outcome.context).unwrap_err();
-        assert!(error.to_string().contains("needs release 0.5.0"), "{error}");
     }
 }
 

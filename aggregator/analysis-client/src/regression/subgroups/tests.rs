@@ -1,13 +1,12 @@
 //! `regress --by` from its options to the report. A `Row` holds `time`, `event`, `arm`, `stage` and `weight`.
 
-use tributary_analysis_rounds::Methods;
 use tributary_analysis_rounds::linear_algebra::Matrix;
 
 use super::heterogeneity::{Estimates, Test};
 use crate::descriptive::testing::{Row, assert_close, parse, schema};
 use crate::expression::text::split;
 use crate::regression::tests::run;
-use crate::{RegressArgs, Request, Schema};
+use crate::{RegressArgs, Request};
 
 /// Returns 100 rows in each arm of stages I and II. In arm a 30 have the event, and in arm b 60 and 30.
 fn two_stages() -> Vec<Row> {
@@ -87,10 +86,10 @@ fn the_joint_statistic_allows_for_correlation_and_for_shared_persons() {
 
 #[test]
 fn mistakes_are_found_before_any_round() {
-    let error = |options: &[&str], methods| {
+    let error = |options: &[&str]| {
         let compiled = parse::<RegressArgs>(options).and_then(|request| {
             request.columns()?;
-            request.compile(&Schema { methods, ..schema(false) })
+            request.compile(&schema(false))
         });
         format!("{:#}", compiled.unwrap_err())
     };
@@ -104,10 +103,9 @@ fn mistakes_are_found_before_any_round() {
         (&["event ~ arm", "--by=stage", "--term=arm"], "its terms are: (Intercept), arm=b"),
         (&["event ~ arm", "--term=arm=b"], "--by"),
     ] {
-        let error = error(options, Methods::Version14);
+        let error = error(options);
         assert!(error.contains(expected), "{options:?}: {error}");
     }
-    assert!(error(&["event ~ arm", "--by=stage"], Methods::Version13).contains("release 0.5.0"));
 }
 
 #[test]

@@ -10,11 +10,11 @@ use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::planning::selection::OmittedAgency;
 use tributary_control_plane::projects::ProjectStatus;
 use tributary_control_plane::query::driver::{
-    self, JobSource, QueryBackend, QueryError, QueryJob, QueryRequest, Reuse, is_same_query,
+    self, JobSource, QueryBackend, QueryJob, QueryRequest, Reuse, is_same_query,
 };
 use tributary_control_plane::query::{
     PreparedQuery, ProgressMessages, QueryRefusal, RECONNECT_GRACE, VerifiedAnswer, WaitOutcome,
-    few_agencies_warning, guess_strangers,
+    few_agencies_warning,
 };
 use tributary_control_plane::studies::StudyStatus;
 use tributary_daemon::process::ErrorCode;
@@ -97,23 +97,12 @@ pub(super) async fn run_query(
         GroupOutcome::Answered(outcome) => return Ok(*outcome),
         GroupOutcome::KeysRefused(refusal) => refusal,
     };
-    let asked = prepared.connected_agencies();
-    let guesses = guess_strangers(&asked, &refusal, &run.backend.jobs().await?);
-    // The first try needs no guess, because the catalogue may have the agency's pins by now.
-    for strangers in std::iter::once(Vec::new()).chain(guesses) {
-        let is_guess = !strangers.is_empty();
-        let excluded = prepared.unable_agencies().into_iter().chain(strangers).collect();
-        let outcome = match run.prepare_again(excluded).await {
-            Ok(other) if other.connected_agencies() == asked => continue,
-            Ok(mut other) => run.ask_group(&mut other).await,
-            Err(error) => Err(error),
-        };
-        match outcome {
-            Ok(GroupOutcome::Answered(outcome)) => return Ok(*outcome),
-            Ok(GroupOutcome::KeysRefused(_)) => {}
-            Err(error) if is_guess && error.is::<QueryError>() => {}
-            Err(error) => return Err(error),
-        }
+    // The catalogue may have the agency's pins by now.
+    let mut other = run.prepare_again(prepared.unable_agencies()).await?;
+    if other.connected_agencies() != prepared.connected_agencies()
+        && let GroupOutcome::Answered(outcome) = run.ask_group(&mut other).await?
+    {
+        return Ok(*outcome);
     }
     bail!(ErrorCode::Refused.error(format!(
         "no answer: {}: {refusal}. If you know agencies that have pinned each other, name them with --agencies",

@@ -57,6 +57,7 @@ async fn add_submitted_job(
         job: job.hash().to_string(),
         state_hash: "00".repeat(32),
         stages: Vec::new(),
+        statistics_version: None,
     });
     // A manifest that continues another job's model (`start`) needs version 4.
     let (version, aggregator_key) = (if start.is_some() { 4 } else { 3 }, "63".repeat(32));
@@ -132,8 +133,7 @@ async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
     let hash = card_digest(&card).0;
     let offer = Offer { dataset: "toy".into(), records: 100, card: Some(hash) };
     store.put_offers("north", &[offer]).await.unwrap();
-    let card =
-        SignedCard { text: String::from_utf8(card).unwrap(), signature, plain_signature: None };
+    let card = SignedCard { text: String::from_utf8(card).unwrap(), signature };
     assert!(store.put_card("north", "toy", &hash, &card).await.unwrap());
 
     let subject = LineageSubject::JobHash(job.hash().0);

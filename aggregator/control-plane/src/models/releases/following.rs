@@ -26,17 +26,7 @@ pub async fn follow(
         let held =
             ReleaseList::from_signed(&held, identity.verifying_key(), agency).map_err(invalid)?;
         Registry::update(store, &|registry| registry.merge(&held)).await?;
-        if manifest_version > 0 {
-            tracing::warn!(%agency, "the list of releases was stale, and was completed from the agency's signed copy");
-        }
-    } else if revision.is_empty() && manifest_version == 0 {
-        // Such a node stores promotions without reading them, so it would accept a list that a restore has set back. It refuses
-        // an empty list and returns its own, so each of its sessions begins with one.
-        let empty = ReleaseList { agency: agency.to_owned(), releases: Vec::new() };
-        return Ok(FollowReply {
-            revision: NO_LIST.to_owned(),
-            list: empty.sign(identity).map_err(invalid)?,
-        });
+        tracing::warn!(%agency, "the list of releases was stale, and was completed from the agency's signed copy");
     } else if store.release_list_revision().await?.as_ref() == Some(&revision) {
         return Ok(FollowReply { revision, list: Vec::new() });
     }

@@ -24,7 +24,7 @@ use tributary_wire::control::FileChunk;
 /// The model's file name in a download.
 pub const MODEL: &str = "model.safetensors";
 
-/// The files that not every job's evidence has, or that older aggregators do not send.
+/// The files that not every job's evidence has.
 const OPTIONAL_EVIDENCE: [&str; 5] =
     [tensor_file::FILE, SOURCES, WITHDRAWALS, roster::FILE, statement::FILE];
 
@@ -298,7 +298,7 @@ mod tests {
                 chunk("sums/0000.bin", sum, None),
             ])
         };
-        // Older aggregators do not send the total size.
+        // The total size is optional.
         download("b", None).save_evidence(&out).await.unwrap();
         assert_eq!(
             (names(&out), read("sums/0000.bin")),

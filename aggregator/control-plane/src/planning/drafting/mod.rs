@@ -201,7 +201,7 @@ fn draft_preferring_connected(
     let (entries, refusal_reasons) = admissible(request, scope)?;
     let request = &with_kind_from_cards(request, &entries);
     let is_connected =
-        dataset_entries(scope.entries, &request.dataset).all(|entry| !entry.report.away);
+        dataset_entries(scope.entries, &request.dataset).all(|entry| entry.absence().is_none());
     let scope = Scope { entries: &entries, ..*scope };
     let mut draft = |disconnected| {
         draft_until_accepted(request, &scope, refusal_reasons.clone(), disconnected, &mut *ask)

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_drafting::columns::Columns;
 use tributary_drafting::{find_name, network_columns, several_network_targets, text_column};
-use tributary_job::Version;
 use tributary_settings::nearest::nearest;
 
 use super::DraftRequest;
@@ -63,12 +62,7 @@ pub(super) fn participants<'a>(
         }
     };
     needed.extend_from_slice(&request.options.text);
-    let is_current = |(entry, _): &Member<'_>| {
-        !Version::shared_with(entry.report.manifest_version).predates_release_0_8()
-    };
     let optional: Vec<String> = match (&request.options.network, earlier) {
-        // A network whose agencies all have its targets also runs on older nodes.
-        (Some(_), _) if !members.iter().all(is_current) => Vec::new(),
         (Some(model), _) => several_network_targets(model),
         (None, Some(base)) => base.optional_targets.clone(),
         (None, None) if request.options.has_tasks() => request.options.targets().cloned().collect(),
@@ -95,8 +89,10 @@ pub(super) fn participants<'a>(
             .or_else(|| refusal_reasons.get(entry.agency()).cloned())
     });
     if disconnected == Disconnected::LeftOut {
-        let why = format!("{NOT_CONNECTED}; if you name it with --agencies, the job waits for it");
-        exclude(&mut members, &|entry, _| entry.report.away.then(|| why.clone()));
+        exclude(&mut members, &|entry, _| {
+            let why = entry.absence()?;
+            Some(format!("{why}; if you name it with --agencies, the job waits for it"))
+        });
     }
     let candidates: Vec<&Entry> = members.iter().map(|(entry, _)| *entry).collect();
     let untrusted = outside_largest_group(&candidates, |_| true);
@@ -135,6 +131,14 @@ pub(super) fn participants<'a>(
         notes.push(format!(
             "the job will wait for agencies that are not connected now: {}",
             short_list(&away)
+        ));
+    }
+    let outdated = members.iter().filter(|(entry, _)| entry.is_outdated());
+    let outdated: Vec<&str> = outdated.map(|(entry, _)| entry.agency()).collect();
+    if !outdated.is_empty() {
+        notes.push(format!(
+            "the job will wait for agencies that must upgrade their nodes: {}",
+            short_list(&outdated)
         ));
     }
     Ok(Participants { members, notes })

@@ -187,13 +187,7 @@ fn over_memory(
     largest: u64,
 ) -> Option<Finding> {
     let capacity = entry.and_then(Entry::limits).and_then(|limits| limits.capacity);
-    // Older nodes judge a job by the largest agency's need.
-    let judges_own_need = |entry: &&Entry| {
-        capacity.is_some()
-            || entry.report.manifest_version > tributary_job::Version::OF_RELEASE_0_7.number()
-    };
-    let declared =
-        entry.filter(judges_own_need).map_or(largest, |entry| entry.report.declared_records);
+    let declared = entry.map_or(largest, |entry| entry.report.declared_records);
     let text = plan.memory_warning(spec, declared, capacity)?;
     Some(Finding { is_certain: false, ..Finding::certain(text) })
 }

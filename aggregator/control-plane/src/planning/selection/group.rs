@@ -35,7 +35,7 @@ fn omission(entry: &Entry, group: &[&Entry]) -> Option<OmittedAgency> {
     if doubting.is_empty() && doubted.is_empty() {
         return None;
     }
-    let mut problems = Vec::from_iter(entry.report.away.then(|| NOT_CONNECTED.to_owned()));
+    let mut problems = Vec::from_iter(entry.absence().map(str::to_owned));
     if !doubting.is_empty() {
         problems.push(format!("its key is not pinned at {}", short_list(&doubting)));
     }

@@ -22,6 +22,10 @@ pub use shortage::{Available, MIN_AGENCIES, describe_shortage, has_shortage, sho
 /// The reason for leaving out an agency whose node has no session.
 pub const NOT_CONNECTED: &str = "it is not connected";
 
+/// Why an agency with an older node is left out.
+pub const OUTDATED: &str =
+    concat!("it must upgrade its node to release ", env!("CARGO_PKG_VERSION"));
+
 /// The agencies that a researcher has chosen. By default, all that have the dataset are candidates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AgencyChoice {
@@ -116,7 +120,7 @@ pub fn candidate_entries(
     };
     let not_chosen = choice.omissions(&entries)?;
     entries.retain(|entry| !is_in(&not_chosen, entry));
-    let untrusted = outside_largest_group(&entries, |entry| !entry.report.away);
+    let untrusted = outside_largest_group(&entries, |entry| entry.absence().is_none());
     if entries.len() - untrusted.len() >= MIN_AGENCIES {
         entries.retain(|entry| !is_in(&untrusted, entry));
     }

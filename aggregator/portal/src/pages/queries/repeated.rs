@@ -9,9 +9,7 @@ use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::{cancellation, job_names, queue};
 use tributary_control_plane::query::driver::Reuse;
-use tributary_control_plane::query::{
-    PreparedQuery, WaitOutcome, format_agency_count, guess_strangers,
-};
+use tributary_control_plane::query::{PreparedQuery, WaitOutcome, format_agency_count};
 use tributary_control_plane::studies;
 use tributary_control_plane::view::View;
 use tributary_render::forms;
@@ -52,15 +50,9 @@ impl RepeatedQuery {
         // `true` treats the grace period for disconnected agencies as over.
         let outcome = WaitOutcome::from_status(&status, true).unwrap_or_default();
         match &outcome {
-            // The query already leaves out the agencies whose keys are known to be refused.
-            Some(WaitOutcome::Refused(refusal))
-                if refusal.is_about_keys() && prepared_query.has_untrusted_agencies() => {}
-            // The agency that refuses a key is seldom the one to leave out.
-            Some(WaitOutcome::Refused(refusal)) if refusal.is_about_keys() => {
-                let jobs = queue::statuses(view).await?;
-                let guesses = guess_strangers(&spec.agencies, refusal, &jobs);
-                prepared_query.leave_out(guesses.into_iter().take(1).flatten());
-            }
+            // The query already leaves out the agencies whose keys are known to be refused. The agency that refuses a key is
+            // seldom the one to leave out.
+            Some(WaitOutcome::Refused(refusal)) if refusal.is_about_keys() => {}
             Some(outcome) => _ = prepared_query.leave_out_blocking(outcome),
             None => {}
         }

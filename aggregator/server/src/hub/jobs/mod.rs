@@ -1,6 +1,5 @@
 //! The hub's management of job tasks: starting them, attaching sessions, and handling their exit.
 
-mod deadlock;
 mod set_aside;
 
 use std::sync::Arc;
@@ -12,7 +11,6 @@ use tributary_job::JobSpec;
 use tributary_store::QueuedJob;
 use tributary_store::access::revoked_members::is_detached;
 
-pub(super) use self::deadlock::SuspectedDeadlock;
 pub(super) use self::set_aside::{SetAside, is_store_unavailable};
 use super::Hub;
 use crate::runner;

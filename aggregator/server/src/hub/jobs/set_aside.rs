@@ -70,13 +70,7 @@ impl Hub {
         self.metrics.job_paused(id, Some(&reason));
         let claim = spec
             .filter(|spec| !spec.is_query() && self.jobs_awaiting_end.contains(id))
-            .map(|spec| {
-                Arc::new(Claim {
-                    agencies: spec.agencies.clone(),
-                    has_begun: true,
-                    ..Claim::default()
-                })
-            });
+            .map(|spec| Arc::new(Claim { agencies: spec.agencies.clone(), ..Claim::default() }));
         let (retry_at, unstored_cause) = (Instant::now() + retry_delay, Some((reason, text)));
         self.set_aside
             .insert(id.to_owned(), FailedJob { retry_delay, retry_at, unstored_cause, claim });
@@ -129,7 +123,6 @@ impl Hub {
                     stored_progress.unwrap_or_default();
                 let progress = Progress {
                     phase: JobPhase::Waiting,
-                    // Older clients recognise a stalled job by this prefix, so its wording must not change.
                     step: format!("stands still: {text}"),
                     pause: Some(reason),
                     round,

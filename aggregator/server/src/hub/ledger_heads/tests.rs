@@ -35,7 +35,6 @@ async fn open_session(
         datasets: Vec::new(),
         resume: None,
         manifest_version: 0,
-        min_manifest_version: 0,
         process: Some([process; 16]),
         waiting_jobs: Vec::new(),
         training_jobs: 1,

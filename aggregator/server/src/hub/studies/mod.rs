@@ -147,13 +147,13 @@ impl KnownStudies {
 impl KnownStudy {
     /// Returns whether the study should be offered to an agency.
     fn should_be_offered_to(&self, agency: &str, hello: &Hello) -> bool {
-        self.applies_to(agency, hello) && can_read(&hello.all_capabilities(), &self.study)
+        self.applies_to(agency, hello) && can_read(&hello.capabilities, &self.study)
     }
 
     /// Records `OUTDATED` as the answer of an agency whose software is too old for the study, and returns whether its
     /// answer changed.
     fn mark_if_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
-        if !self.applies_to(agency, hello) || can_read(&hello.all_capabilities(), &self.study) {
+        if !self.applies_to(agency, hello) || can_read(&hello.capabilities, &self.study) {
             return false;
         }
         let (answer, at) = (OUTDATED.to_owned(), unix_now());

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 use tributary_coordinator::{Capacity, Timeouts};
-use tributary_job::Version;
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_secagg::Identity;
 use tributary_store::StoredStudy;
@@ -41,10 +40,9 @@ async fn open_session_with_dataset(
     let hello = Hello {
         protocol_version: PROTOCOL_VERSION,
         software_version: Text::clipped("test"),
-        datasets: vec![Dataset { name, declared_records: 300, card: None, extended_card: None }],
+        datasets: vec![Dataset { name, declared_records: 300, card: None }],
         resume: None,
         manifest_version,
-        min_manifest_version: 0,
         process: None,
         waiting_jobs: Vec::new(),
         training_jobs: 1,
@@ -129,7 +127,7 @@ async fn study_is_offered_to_its_agencies_once_per_session() {
     resent_titles.sort();
     assert_eq!(resent_titles, ["all", "nih"]);
     // A node that does not support studies is offered none, because an offer would make it abort the session.
-    let mut received = open_session(&mut hub, 3, Version::WITH_STUDY.number() - 1).await;
+    let mut received = open_session(&mut hub, 3, 6 - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
 }
 
@@ -310,12 +308,12 @@ async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
     let charter = Study { charter: true, title: "charter".into(), ..project_study.clone() };
     let hashes = [request_study(&hub, &project_study).await, request_study(&hub, &charter).await];
     // Projects need manifest version 12.
-    let mut received = open_session(&mut hub, 1, Version::TWELVE.number() - 1).await;
+    let mut received = open_session(&mut hub, 1, 12 - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
     for hash in hashes {
         assert_eq!(answers(&hub, hash).await, ["outdated"]);
     }
-    let mut received = open_session(&mut hub, 2, Version::TWELVE.number()).await;
+    let mut received = open_session(&mut hub, 2, 12).await;
     assert_eq!(titles(&hub, &mut received), ["charter"]);
     send_answer(&mut hub, 2, hashes[1], StudyAnswer::Approved).await;
     assert_eq!(titles(&hub, &mut received), ["study"]);

@@ -184,15 +184,9 @@ impl HubFixture {
             let hello = Hello {
                 protocol_version: PROTOCOL_VERSION,
                 software_version: Text::clipped("test"),
-                datasets: vec![Dataset {
-                    name,
-                    declared_records: 100,
-                    card: None,
-                    extended_card: None,
-                }],
+                datasets: vec![Dataset { name, declared_records: 100, card: None }],
                 resume: None,
                 manifest_version: MANIFEST_VERSION,
-                min_manifest_version: 0,
                 process: None,
                 waiting_jobs: waiting_jobs.to_vec(),
                 training_jobs: 2,
@@ -395,7 +389,7 @@ async fn dataset_card_received_after_acceptance_is_stored_with_source_statement(
     let offer = Offer { dataset: dataset.to_string(), records: 100, card: Some(hash.0) };
     fixture.hub.store.put_offers("a", &[offer]).await.unwrap();
     fixture.accept_with(0, training_job, ("1", Some(hash.to_string())), 0).await;
-    let frame = FromNode::Card(Card { dataset, card, signature, plain_signature: None });
+    let frame = FromNode::Card(Card { dataset, card, signature });
     let reported = FromSession::Frame { id: 1, agency: "a".into(), frame };
     fixture.hub.on_session(reported).await.unwrap();
     fixture.cancel("long").await;

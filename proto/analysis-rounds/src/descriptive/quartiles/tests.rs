@@ -243,7 +243,5 @@ fn invalid_quartiles_are_refused() {
         let error = Summary { quartiles, ..summary.clone() }.shape(&context).unwrap_err();
         assert!(error.0.contains("named once"), "{error}");
     }
-    let older = Context { methods: Methods::Version13, ..context };
-    assert!(summary.shape(&older).unwrap_err().0.contains("release 0.5.0"));
-    assert_eq!(Summary { quartiles: Vec::new(), ..summary }.shape(&older).unwrap().rounds, 1);
+    assert_eq!(Summary { quartiles: Vec::new(), ..summary }.shape(&context).unwrap().rounds, 1);
 }

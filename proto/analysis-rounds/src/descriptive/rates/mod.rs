@@ -82,12 +82,6 @@ impl Rates {
 
     fn prepare(&self, context: &Context) -> Result<Program<'_>, AnalysisError> {
         let fail = |message: &str| Err(AnalysisError(message.to_owned()));
-        if !context.methods.has_rates() {
-            return fail(
-                "rates need release 0.5.0 at the aggregator and all agencies; until they have upgraded, fit a Poisson \
-                 regression",
-            );
-        }
         if !self.event_value.is_finite() {
             return fail("the event indicator value must be finite");
         }

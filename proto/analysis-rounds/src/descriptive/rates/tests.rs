@@ -331,8 +331,6 @@ fn every_row_that_adds_nothing_has_a_reason() {
 fn invalid_settings_are_refused() {
     let (rates, context) = (PLAIN.rates(), PLAIN.context(false));
     let refusal = |rates: &Rates, context: &Context| rates.shape(context).unwrap_err().0;
-    let older = Context { methods: Methods::Version13, ..context.clone() };
-    assert!(refusal(&rates, &older).contains("release 0.5.0"));
     assert!(
         refusal(&rates, &Design { bound: 0.0, ..PLAIN }.context(false))
             .contains("never ends after")

@@ -56,11 +56,6 @@ fn checked_range(
     context: &Context,
 ) -> Result<(f64, f64), AnalysisError> {
     let fail = |problem: &str| AnalysisError(format!("{}: {problem}", input.label()));
-    if !context.methods.has_splines() {
-        return Err(fail(
-            "splines need release 0.5.0 or later at every agency; use I(x^2) until all have upgraded",
-        ));
-    }
     if !input.levels.is_empty() {
         return Err(fail("a spline needs a numeric column, not a categorical one"));
     }

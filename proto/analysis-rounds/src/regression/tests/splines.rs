@@ -241,10 +241,8 @@ fn corrupt_histograms_cause_no_panic() {
 }
 
 #[test]
-fn a_spline_needs_all_its_columns_and_the_current_methods() {
+fn a_spline_needs_all_its_columns() {
     let mut model = spline_model(Family::Linear, "x", open(Basis::Ns, 4));
-    let older = Context { methods: crate::Methods::Version13, ..context(false, None) };
-    assert!(model.shape(&older).unwrap_err().0.contains("release 0.5.0"));
     assert!(Predictor::new(&model, &context(false, None)).is_err());
     model.terms.pop();
     assert!(model.shape(&context(false, None)).unwrap_err().0.contains("all columns of a spline"));

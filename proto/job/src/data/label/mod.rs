@@ -13,7 +13,7 @@ use self::syntax::LabelFields;
 pub use self::targets::{MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task, describe_unoffered};
 use crate::validation::{SpecError, require};
 
-/// Maximum number of classes before manifest version 17, and of those that a draft takes from a table.
+/// Maximum number of classes that a draft takes from a table.
 pub const MAX_CLASSES: usize = 1000;
 
 /// Maximum number of classes or codes in a public list.

@@ -134,13 +134,7 @@ fn a_lost_evaluation_is_charged_once_and_gives_no_metrics() {
     let zeros = operation.pack(&operation.zero_lanes());
     assert_eq!(job.quality(&zeros, 5), None);
     assert_eq!(job.evaluation_points([(plan.rounds - 1, &zeros[..])])[0].measured, None);
-    // Explicit noise, periodic evaluations and older software keep the spare attempts.
-    for settings in ["noise_multiplier = 9.0", "every = 2"] {
-        let spec = WrittenJob::from_toml(&format!("{JOB}[evaluation]\n{settings}\n")).unwrap();
-        assert_eq!(spec.resolve(&[5000; 5]).evaluation.unwrap().single_attempt, None);
-    }
-    let mut older = WrittenJob::from_toml(&format!("{JOB}[evaluation]\n")).unwrap();
-    older.limit_version(Version::OF_RELEASE_0_4);
-    let older = older.resolve(&[5000; 5]).evaluation.unwrap();
-    assert!(older.noise_multiplier > 1.7 * job.spec().evaluation.unwrap().noise_multiplier);
+    // Periodic evaluations keep the spare attempts.
+    let spec = WrittenJob::from_toml(&format!("{JOB}[evaluation]\nevery = 2\n")).unwrap();
+    assert_eq!(spec.resolve(&[5000; 5]).evaluation.unwrap().single_attempt, None);
 }

@@ -74,8 +74,7 @@ pub struct Encoder {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pairs: bool,
     /// With `lora.layers = 0`: the L2 norm to which each record's embedding is scaled before the head reads it. The
-    /// default is 4 if the job has `defaults = 2` or 3 or sets no clip norm, learning rate or optimiser. Otherwise only
-    /// `normalise` scales embeddings.
+    /// default is 4, except with `training.local` or `training.server`, where only `normalise` scales embeddings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedding_norm: Option<f64>,
     /// How a text's embedding is computed from the encoder's outputs. Pinning sets the way that the base model's files

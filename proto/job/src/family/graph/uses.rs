@@ -3,9 +3,9 @@
 
 use super::Graph;
 use super::step::{
-    Argsort, Attention, Cat, Cell, Combine, Conv, Dropout, Embedding, Expand, Fill, Function,
-    Gather, Interpolation, Linear, Map, Matmul, Norm, Pad, Parameter, Permute, Pool, Recurrent,
-    Reduce, Reshape, Resize, Slice, Softmax, Step, Value,
+    Argsort, Attention, Cat, Cell, Combine, Conv, Dropout, Embedding, Expand, Fill, Gather, Linear,
+    Map, Matmul, Norm, Pad, Parameter, Permute, Pool, Recurrent, Reduce, Reshape, Resize, Slice,
+    Softmax, Step, Value,
 };
 
 impl Step {
@@ -99,26 +99,7 @@ impl Step {
     }
 }
 
-impl Graph {
-    /// Whether the network uses bicubic resizing, which older manifest versions do not support.
-    pub(crate) fn uses_bicubic_resize(&self) -> bool {
-        let is_bicubic =
-            |step: &Step| matches!(step, Step::Resize(step) if step.f == Interpolation::Cubic);
-        self.steps.iter().any(is_bicubic)
-    }
-
-    /// Whether the network uses a step, function or option that manifest version 15 introduced.
-    pub(crate) fn uses_steps_of_version_15(&self) -> bool {
-        self.steps.iter().any(|step| match step {
-            Step::Random(_) | Step::Gather(_) | Step::Argsort(_) => true,
-            Step::Map(Map { f, .. }) => {
-                matches!(f, Function::Isnan | Function::Floor | Function::Detach)
-            }
-            Step::Recurrent(step) => step.cell_state,
-            _ => false,
-        })
-    }
-}
+impl Graph {}
 
 impl Cell {
     /// Returns the number of gates, each of which has its own rows in the weights.

@@ -109,12 +109,6 @@ impl MapGroup {
 }
 
 impl ModelSpec {
-    /// Returns whether any layer has a [`MapGroup::stored_name`].
-    pub(crate) fn has_stored_names(&self) -> bool {
-        let Self::Transformers(model) = self else { return false };
-        model.resolved.architecture.maps.iter().any(|group| group.stored_name.is_some())
-    }
-
     /// Removes every [`MapGroup::stored_name`]. The trainer then finds the layers as it does for jobs of release 0.6.0.
     pub fn clear_stored_names(&mut self) {
         let Self::Transformers(model) = self else { return };

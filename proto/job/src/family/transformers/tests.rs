@@ -1,7 +1,7 @@
 //! Tests of the parameter layout and validation of jobs for the transformers trainer.
 
 use super::*;
-use crate::spec::{JobSpec, ModelSpec, Party, WrittenJob};
+use crate::spec::{JobSpec, ModelSpec, WrittenJob};
 use crate::version::Version;
 
 const JOB: &str = include_str!("llama-8b.toml");
@@ -26,8 +26,6 @@ fn llama_8b_adapter_count_matches_peft() {
     // Each of 32 blocks has 7 adapted layers with 2 LoRA matrices each.
     assert_eq!(names.len(), 448);
     assert_eq!(names[3], "base_model.model.model.layers.1.self_attn.q_proj.lora_B.weight");
-    // The job needs manifest version 13, even if the agencies support only version 12.
-    assert_eq!(Version::known_for(&job, &[1000; 3], false, 12), Version::THIRTEEN);
     let ModelSpec::Transformers(model) = &job.model else { panic!() };
     assert!(model.describe(0).contains("pretrained llama model"));
 }
@@ -63,15 +61,13 @@ fn jobs_incompatible_with_their_base_model_are_refused() {
 }
 
 #[test]
-fn stored_names_need_version_16_and_are_left_out_for_older_nodes() {
+fn stored_names_are_valid_and_absent_before_version_16() {
     let with_name = |name: &str| {
         parse_with_replacement("q_proj\"\n", &format!("q_proj\"\nstored_name = \"{name}\"\n"))
     };
     assert!(with_name("layer {}").unwrap_err().contains("not a valid layer name"));
     let job = with_name("layer.{}.query").unwrap();
-    assert_eq!(Version::minimum_for(&job), Version::SIXTEEN);
-    let older = Party { name: "a", version: Some(Version::FIFTEEN), can_be_awaited: true };
     let mut job = WrittenJob::from(job);
-    job.downgrade(&[older], |names| names.join(", "));
+    job.pin_as_in(Version::new(15).unwrap());
     assert_eq!(job.model, JobSpec::from_toml(JOB).unwrap().model);
 }

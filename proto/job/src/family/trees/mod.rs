@@ -71,9 +71,7 @@ const MAX_GREEDY_GRADIENT: f64 = 4.0;
 #[serde(deny_unknown_fields)]
 pub struct Trees {
     /// The method that chooses splits and leaf values. The default is `greedy` in privacy mode `none` and `centred` in
-    /// the other modes. It is `random` if an agency's software is too old for those, or if the job sets
-    /// `trees_per_round`, `candidates` or `privacy.clip_norm`. With `defaults = 2` or 3, these settings select `random` only
-    /// in mode `none`, if `greedy` cannot use their values.
+    /// the other modes. In mode `none`, it is `random` if `greedy` cannot use the stated `trees_per_round` or `candidates`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub method: Method,
     /// Tree depth, 1 to 8.

@@ -7,7 +7,6 @@ use crate::plan::{Operation, Plan};
 use crate::query::samples::spec as query;
 use crate::query::{AnswerValue, Figure};
 use crate::spec::JobSpec;
-use crate::version::Version;
 
 fn query_job() -> Job {
     let manifest = manifest(JOB);
@@ -29,7 +28,6 @@ fn query_has_one_round_and_reserves_every_attempt() {
     let expected = Plan::expected(job.spec(), &[1000; 5], false).unwrap();
     let hash = |plan: &Plan| plan.params_hash(plan.main()).unwrap();
     assert_eq!(hash(&expected), hash(plan));
-    assert_eq!(Version::minimum_for(job.spec()), Version::WITH_QUERIES);
 }
 
 #[test]

@@ -12,10 +12,11 @@ use crate::job::Job;
 use crate::manifest::Manifest;
 use crate::model::recounts::Recounts;
 use crate::model::state::ModelState;
-use crate::plan::{OperationPlan, Plan, PlanError};
-use crate::round_kinds::stored_sums;
+use crate::plan::{Operation, OperationPlan, Plan, PlanError};
+use crate::round_kinds::{Versions, stored_sums};
 use crate::spec::stage::Continuation;
 use crate::spec::{JobSpec, SecureAggregationSpec};
+use crate::version::Version;
 
 /// The rounding error of dividing the same noise among another number of agencies. The accountant rounds the noise down by
 /// more than this.
@@ -27,6 +28,10 @@ impl Job {
     /// # Errors
     /// If no other job can run those rounds as they were planned.
     pub fn continuation(&self, completed: u32) -> Result<JobSpec, StartError> {
+        self.continuation_under(Version::NEWEST, completed)
+    }
+
+    fn continuation_under(&self, version: Version, completed: u32) -> Result<JobSpec, StartError> {
         let (old, plan) = (self.spec(), self.plan());
         let refuse = |problem: &str| Err(StartError(problem.to_owned()));
         let Some(release) = plan.main().release().filter(|_| plan.main().operation.is_training())
@@ -53,10 +58,8 @@ impl Job {
             from_job: old.from_job.as_ref().map(|_| self.hash().to_string()),
             ..old.clone()
         };
-        if !self.version().adapts_attempts() {
-            spec.secure_aggregation.keep_attempts_of_version_12();
-        }
-        let new = Plan::expected(&spec, &declared(self.manifest()), true)?;
+        spec.keep_attempts_of(self.version());
+        let new = self.plan_continuation(&spec, &declared(self.manifest()), version)?;
         let shape = |planned: &OperationPlan| {
             (planned.operation, planned.vector_len, planned.attempts, planned.groups_texts(old))
         };
@@ -66,16 +69,37 @@ impl Job {
         Ok(spec)
     }
 
-    /// Checks that `new` completes this job's plan, if it claims to. It may have another study, fewer agencies and other
-    /// thresholds.
+    /// Returns the version under which a continuation of the version `later` reads this job's statistics, if that is another.
+    pub(super) fn statistics_version_for(&self, later: Version) -> Option<Version> {
+        let statistics = self.plan().for_operation(Operation::Statistics)?;
+        Some(statistics.version).filter(|own| *own != later && later.keeps_statistics_version())
+    }
+
+    fn plan_continuation(
+        &self,
+        spec: &JobSpec,
+        declared: &[u64],
+        version: Version,
+    ) -> Result<Plan, PlanError> {
+        let statistics = self.statistics_version_for(version).unwrap_or(version);
+        Plan::under(Versions { job: version, statistics }, spec, declared, true)
+    }
+
+    /// Returns the plan of the continuation `new`, whose `start` need not be set yet.
+    fn plan_of(&self, new: &Manifest) -> Result<Plan, PlanError> {
+        self.plan_continuation(&new.spec, &declared(new), new.version()?)
+    }
+
+    /// Checks that `new`, a job of this `version`, completes this job's plan, if it claims to. It may have another study, fewer
+    /// agencies and other thresholds.
     ///
     /// # Errors
     /// If any other setting differs.
-    pub fn check_completed_by(&self, new: &JobSpec) -> Result<(), StartError> {
+    pub fn check_completed_by(&self, new: &JobSpec, version: Version) -> Result<(), StartError> {
         if new.continuation.is_none() {
             return Ok(());
         }
-        let mut expected = self.continuation(new.first_round())?;
+        let mut expected = self.continuation_under(version, new.first_round())?;
         expected.agencies.retain(|agency| new.agencies.contains(agency));
         expected.study.clone_from(&new.study);
         expected.base_stages.clone_from(&new.base_stages);
@@ -123,7 +147,7 @@ impl Job {
         if new.spec.continuation.is_none() {
             return Ok(None);
         }
-        let later = Plan::expected(&new.spec, &declared(new), true)?.privacy;
+        let later = self.plan_of(new)?.privacy;
         let is_covered = self.plan().privacy.as_ref().zip(later).is_some_and(|(planned, later)| {
             later.releases().all(|series| is_covered_by(series, planned))
         });
@@ -136,7 +160,7 @@ impl Job {
         mut state: ModelState,
         new: &Manifest,
     ) -> Result<ModelState, StartError> {
-        let plan = Plan::expected(&new.spec, &declared(new), true)?;
+        let plan = self.plan_of(new)?;
         // The scale of a stored sum depends on the roster if a table is very large.
         for (kind, sum) in stored_sums(&plan, &mut state) {
             let Some((before, after)) =
@@ -196,7 +220,7 @@ fn unusable_state(problem: impl std::fmt::Display) -> StartError {
 mod tests {
     use super::*;
     use crate::WrittenJob;
-    use crate::manifest::Start;
+    use crate::manifest::{MANIFEST_VERSION, Start};
     use crate::plan::tests::{JOB, charged, manifest};
     use crate::spec::stage::totals_by_dataset;
 
@@ -214,15 +238,14 @@ mod tests {
     /// Returns the continuation at the first `agencies` agencies. Its settings pass through a job file.
     fn continued(old: &Job, completed: u32, agencies: usize) -> Job {
         let file = old.continuation(completed).unwrap().to_full_toml().unwrap();
-        let mut new =
-            Manifest { spec: JobSpec::from_toml(&file).unwrap(), ..old.manifest().clone() };
+        let spec = JobSpec::from_toml(&file).unwrap();
+        let mut new = Manifest { version: MANIFEST_VERSION, spec, ..old.manifest().clone() };
         new.spec.continue_without(&old.spec().agencies[agencies..]).unwrap();
         new.roster.truncate(agencies);
         new.spec = WrittenJob::from(new.spec.clone()).resolve(&declared(&new));
         crate::check_continuation(old.manifest(), &new.spec).unwrap();
-        old.check_completed_by(&new.spec).unwrap();
-        let start =
-            Start { job: old.hash().to_string(), state_hash: "ab".repeat(32), stages: Vec::new() };
+        old.check_completed_by(&new.spec, Version::NEWEST).unwrap();
+        let start = Start::new(old.hash().to_string(), "ab".repeat(32));
         new.start = Some(start.with_stages_of(old, &new).unwrap());
         Job::new(new).unwrap()
     }
@@ -283,6 +306,35 @@ mod tests {
     }
 
     #[test]
+    fn a_job_of_an_earlier_version_is_completed_with_its_rounds_noise_and_row_account() {
+        let targets = "label = { targets = [{ column = \"y\", positive = \"1\" }, { column = \"z\", positive = \"1\" }] }";
+        let text =
+            JOB.replace("label = { column = \"y\", positive = \"1\", negative = \"0\" }", targets);
+        let current = job(&format!("{text}\n[evaluation]\n"), [1000; 5]);
+        let statistics_len = |job: &Job| job.plan().operation(0).unwrap().vector_len;
+        for version in 16..MANIFEST_VERSION {
+            let first = Job::new(Manifest { version, ..current.manifest().clone() }).unwrap();
+            assert_eq!(statistics_len(&first) == statistics_len(&current), version >= 18);
+            let second = continued(&first, 4, 5);
+            let third = continued(&second, 7, 5);
+            let (planned, rounds) = (first.plan().epsilon().unwrap().unwrap(), first.plan().rounds);
+            let state = run(&first, first.initial_state(), 4);
+            let whole = run(&first, state.clone(), rounds);
+            let state = run(&second, first.hand_over(state, second.manifest()).unwrap(), 7);
+            let state = run(&third, second.hand_over(state, third.manifest()).unwrap(), rounds);
+            assert_eq!(state, whole);
+            assert_eq!(third.plan().main().release(), first.plan().main().release());
+            assert_eq!(total(&third), (planned.epsilon, planned.delta));
+            let account = |job: &Job| job.plan().row_account(job.spec(), &state).unwrap();
+            assert_eq!(account(&third), account(&first));
+
+            let mut forged = second.manifest().clone();
+            forged.start.as_mut().unwrap().statistics_version = None;
+            assert!(forged.start.as_ref().unwrap().check_stages(&first, &forged).is_err());
+        }
+    }
+
+    #[test]
     fn epsilons_add_up_if_a_later_release_reveals_more_than_planned() {
         // Without the largest table, the evaluation no longer samples.
         let text = format!("{JOB}\n[evaluation]\nnoise_multiplier = 8.0\n");
@@ -309,9 +361,9 @@ mod tests {
         for change in changes {
             let mut spec =
                 JobSpec { study: Some("ab".repeat(32)), ..first.continuation(5).unwrap() };
-            first.check_completed_by(&spec).unwrap();
+            first.check_completed_by(&spec, Version::NEWEST).unwrap();
             change(&mut spec);
-            assert!(first.check_completed_by(&spec).is_err(), "{spec:?}");
+            assert!(first.check_completed_by(&spec, Version::NEWEST).is_err(), "{spec:?}");
         }
     }
 }

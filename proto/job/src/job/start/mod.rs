@@ -18,6 +18,7 @@ use tributary_secagg::{Digest, ResultQc};
 use super::Job;
 use crate::manifest::{JobHash, Manifest, Start};
 use crate::model::state::{ModelState, Normalisation};
+use crate::plan::PlanError;
 use crate::spec::{DataSpec, JobSpec, LabelSpec, ModelSpec, TokenizerSpec};
 use crate::version::Version;
 
@@ -52,6 +53,12 @@ pub struct StartModel {
 }
 
 impl Start {
+    /// Creates a reference to a job's state, without the stages of its model. Both hashes are in hex.
+    #[must_use]
+    pub fn new(job: String, state_hash: String) -> Self {
+        Self { job, state_hash, stages: Vec::new(), statistics_version: None }
+    }
+
     /// Creates a reference to the job state that this certificate certifies, for the manifest `new`.
     ///
     /// # Errors
@@ -63,8 +70,7 @@ impl Start {
     ) -> Result<Self, StartError> {
         let certificate = verify_certificate(job, certificate)?;
         let state_hash = certificate.state_hash.to_string();
-        let start = Self { job: job.hash().to_string(), state_hash, stages: Vec::new() };
-        start.with_stages_of(job, new)
+        Self::new(job.hash().to_string(), state_hash).with_stages_of(job, new)
     }
 }
 
@@ -89,7 +95,7 @@ impl Predecessor {
         let text = std::str::from_utf8(manifest).map_err(|e| to_error(&e))?;
         let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;
         check_continuation(job.manifest(), &new.spec)?;
-        job.check_completed_by(&new.spec)?;
+        job.check_completed_by(&new.spec, new.version().map_err(PlanError::from)?)?;
         start.check_stages(&job, new)?;
         let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {

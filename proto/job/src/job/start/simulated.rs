@@ -25,7 +25,7 @@ impl Start {
     /// Creates a simulation's reference to the released model of the job with this hash.
     #[must_use]
     pub fn for_simulation(job: &str, model: &StartModel) -> Self {
-        Self { job: job.to_owned(), state_hash: hash(&model.encode()), stages: Vec::new() }
+        Self::new(job.to_owned(), hash(&model.encode()))
     }
 }
 

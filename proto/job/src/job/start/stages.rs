@@ -126,24 +126,33 @@ impl Start {
         predecessor: &Job,
         new: &Manifest,
     ) -> Result<Self, StartError> {
-        if !Version::shared_with(new.version).lists_stages() {
+        let version = new.version().map_err(PlanError::from)?;
+        if !version.lists_stages() {
             return Ok(self.with_stages(Vec::new()));
         }
         let mut stages = predecessor.stages_after(new.spec.from_round)?;
         if let Some(last) = stages.last_mut() {
             last.plan_epsilon = predecessor.epsilon_shared_with(new)?;
         }
-        if Version::shared_with(new.version).predates_release_0_7() {
-            stages.iter_mut().for_each(Stage::omit_version_16);
+        if !version.lists_periods_of_stages() {
+            for stage in &mut stages {
+                (stage.plan_epsilon, stage.periods) = (None, Vec::new());
+            }
         }
-        Ok(self.with_stages(stages))
+        let statistics = new.spec.continuation.and(predecessor.statistics_version_for(version));
+        Ok(Self { statistics_version: statistics.map(Version::number), ..self }.with_stages(stages))
     }
 
     /// Checks that the listed stages are those of the predecessor's model.
     pub(super) fn check_stages(&self, predecessor: &Job, new: &Manifest) -> Result<(), StartError> {
-        let expected = self.clone().with_stages_of(predecessor, new)?.stages;
-        let mut pairs = self.stages.iter().zip(&expected);
-        if self.stages.len() == expected.len() && pairs.all(|(stated, own)| stated.matches(own)) {
+        let expected = self.clone().with_stages_of(predecessor, new)?;
+        if self.statistics_version != expected.statistics_version {
+            return Err(StartError("the new job's manifest misstates its version".into()));
+        }
+        let mut pairs = self.stages.iter().zip(&expected.stages);
+        if self.stages.len() == expected.stages.len()
+            && pairs.all(|(stated, own)| stated.matches(own))
+        {
             return Ok(());
         }
         Err(StartError("the new job's manifest misstates its stages or their privacy cost".into()))

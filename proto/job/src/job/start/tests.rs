@@ -8,7 +8,7 @@ use crate::plan::tests::{self, JOB, manifest};
 use crate::plan::{Operation, Plan};
 use crate::spec::GroupSpec;
 use crate::spec::stage::Stage;
-use crate::version::{FRESH_VERSION, MANIFEST_VERSION};
+use crate::version::MANIFEST_VERSION;
 use tributary_secagg::messages::{ResultAck, SignedMessage as _};
 use tributary_secagg::{Identity, NodeIndex, NodeSet};
 
@@ -25,10 +25,7 @@ struct PredecessorFixture {
 
 fn predecessor_fixture(job: &str) -> PredecessorFixture {
     let members = identities(1);
-    let mut manifest = Manifest { version: FRESH_VERSION, ..manifest(job) };
-    let mut written = WrittenJob::from_toml(job).unwrap();
-    written.assume_sequential_composition();
-    manifest.spec = written.outline();
+    let mut manifest = Manifest { version: 3, ..manifest(job) };
     for (entry, identity) in manifest.roster.iter_mut().zip(&members) {
         entry.signing_key = identity.verifying_key().to_string();
     }
@@ -349,8 +346,8 @@ fn manifest_start_must_be_canonical_and_needs_version_4() {
         "an absent `start` must not be serialised, so that it does not affect the manifest's hash"
     );
     assert_ne!(next.hash().unwrap(), Manifest { start: None, ..next.clone() }.hash().unwrap());
-    assert_eq!((next.version, FRESH_VERSION), (MANIFEST_VERSION, 3));
-    let older = Manifest { version: FRESH_VERSION, ..next.clone() };
+    assert_eq!((next.version, 3), (MANIFEST_VERSION, 3));
+    let older = Manifest { version: 3, ..next.clone() };
     let error = older.validate().unwrap_err().to_string();
     assert!(error.contains("version 3 does not support continuing another job"), "{error}");
     let mut upper_case = next;
@@ -412,7 +409,6 @@ fn later_stage_of_a_language_model_may_change_its_texts_but_not_its_tokenizer() 
     assert!(check_continuation(&old, &next).unwrap_err().0.starts_with("data.text must"));
     next.from_job = Some("ab".repeat(32));
     assert_eq!(check_continuation(&old, &next), Ok(()));
-    assert_eq!(Version::minimum_for(&next), Version::FOURTEEN);
     let mut other_rank = next.clone();
     if let ModelSpec::Transformers(model) = &mut other_rank.model {
         model.lora.rank += 1;
@@ -478,11 +474,10 @@ fn weights_from_a_job_count_once_in_the_total() {
 #[test]
 fn a_continuation_keeps_the_split_of_its_model() {
     let file = WrittenJob::from_toml(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n")).unwrap();
-    let mut for_older_agency = file.clone();
-    for_older_agency.limit_version(Version::OF_RELEASE_0_5);
-    for (earlier, version) in [(&file, Version::SIXTEEN), (&for_older_agency, Version::FOURTEEN)] {
+    let public = format!("{JOB}\n[evaluation]\nholdout = 0.2\n")
+        .replace("[data]", "[data]\nsecret_split = false");
+    for earlier in [file.clone(), WrittenJob::from_toml(&public).unwrap()] {
         let earlier = Manifest { spec: earlier.resolve(&[1000; 5]), ..manifest(JOB) };
-        assert_eq!(Version::minimum_for(&earlier.spec), version);
         let mut next = file.clone();
         next.inherit_split_from(Some(&earlier.spec.data));
         let mut next = next.resolve(&[1000; 5]);

@@ -127,15 +127,8 @@ fn a_recalibration_survives_empty_rounds() {
 }
 
 #[test]
-fn private_job_gets_version_13_only_if_useful_and_supported() {
-    let version = |text: &str, max_supported| {
-        Version::known_for(&JobSpec::from_toml(text).unwrap(), &[1000; 5], false, max_supported)
-            .number()
-    };
-    assert_eq!([13, 12].map(|max_supported| version(JOB, max_supported)), [13, 11]);
-    assert_eq!(version(&job_text(10, "always_allow_dropouts = true"), 13), 13);
-    let both = job_text(10, "always_allow_dropouts = true\nreserve_spare_attempts = true");
-    assert_eq!(version(&both, 13), 11);
-    let error = Job::new(Manifest { version: 11, ..manifest(&both) }).unwrap_err().to_string();
-    assert!(error.contains("version 11 of the manifest supports neither"), "{error}");
+fn a_manifest_before_version_13_cannot_choose_how_attempts_are_charged() {
+    let text = job_text(10, "always_allow_dropouts = true");
+    let error = Job::new(Manifest { version: 12, ..manifest(&text) }).unwrap_err().to_string();
+    assert!(error.contains("version 12 of the manifest does not support"), "{error}");
 }

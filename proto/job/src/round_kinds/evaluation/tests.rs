@@ -210,7 +210,7 @@ fn evaluation_counts_persons_once_only_with_a_large_holdout() {
     // Whether evaluation counts each person once, as the mean of that person's records. `records` is per agency.
     let once = |spec: &JobSpec, records, version| {
         let version = crate::Version::new(version).unwrap();
-        let plan = Plan::derive(spec, &[records; 5], version, false, [0; 32]).unwrap();
+        let plan = Plan::derive(spec, &[records; 5], version.into(), false, [0; 32]).unwrap();
         assert!(!plan.main().counts_once);
         plan.evaluation().unwrap().counts_once
     };

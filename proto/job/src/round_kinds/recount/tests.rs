@@ -8,7 +8,7 @@ use tributary_secagg::{PackedSum, Scratch};
 use super::*;
 use crate::WrittenJob;
 use crate::plan::tests::{JOB, job};
-use crate::{DeclaredCounts, Job, Version};
+use crate::{DeclaredCounts, Job};
 
 /// Returns a job of 30 rounds at five agencies with 1,000 records each.
 fn job_text(privacy: &str) -> String {
@@ -177,9 +177,6 @@ fn counts_add_at_most_two_percent_to_the_noise_and_fit_into_a_lane() {
             assert!(main.release().unwrap().has_room_for(total), "{records}: {text}");
         }
     }
-    let mut older = WrittenJob::from_toml(&open).unwrap();
-    older.limit_version(Version::OF_RELEASE_0_6);
-    assert_eq!(older.resolve(&[1000; 5]).training.recount, None);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! The defaults of a job with `training.exact_mean`, which runs a published algorithm. It gets none of the refinements that
-//! other jobs get by default, because they would change that algorithm.
+//! other jobs get by default, because they would change that algorithm. Local training without noise always has its encoding.
 
 use super::{JobSpec, SAMPLING_RATE, WrittenJob};
 use crate::spec::training::Weighting;
@@ -8,7 +8,7 @@ use crate::spec::training::Weighting;
 const PRIVATE_CLIP_NORM: f64 = 1.0;
 
 impl JobSpec {
-    /// Returns the clip norm of a job with `training.exact_mean` that has no noise and requests no clipping. It is only the
+    /// Returns the clip norm of a job with the exact encoding that requests no clipping. It is only the
     /// range of the encoding, which must shrink as more agencies share the bits of a sum. Up to 2,000 agencies, one integer
     /// unit stays near 1e-9.
     #[must_use]
@@ -25,6 +25,11 @@ impl JobSpec {
 /// Replaces the derived settings that would change the algorithm.
 pub(super) fn keep_steps_plain(job: &mut JobSpec, written: &WrittenJob) {
     if !job.training.exact_mean {
+        let privacy = &job.privacy;
+        let is_plain = !privacy.mode.is_private() && privacy.adaptive_clip.is_none();
+        if job.training.local.is_some() && is_plain {
+            job.privacy.clip_norm = written.stated.clip_norm.unwrap_or(job.encoding_range());
+        }
         return;
     }
     let JobSpec { training: stated, privacy: stated_privacy, .. } = written.to_incomplete();
@@ -48,7 +53,7 @@ pub(super) fn keep_steps_plain(job: &mut JobSpec, written: &WrittenJob) {
 
 /// Weights model updates by their agencies' records where that is possible, unless a strategy chooses the weights.
 pub(super) fn choose_weighting(job: &mut JobSpec) {
-    if job.training.exact_mean && job.can_weight_updates() {
+    if job.can_weight_updates() {
         let is_chosen_later = job.training.strategy.as_ref().is_some_and(|own| own.aggregate);
         let weighting = if is_chosen_later { Weighting::Equal } else { Weighting::Records };
         job.training.weighting.get_or_insert(weighting);

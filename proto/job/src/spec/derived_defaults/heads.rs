@@ -6,6 +6,7 @@
 //! `benchmarks/training/classifiers.py` therefore does not use.
 
 use super::{DefaultSettings, JobSpec, WrittenJob, networks, round_to_two_digits, total_records};
+use crate::data::{DEFAULT_EMBEDDING_NORM, TokenizerSpec};
 use crate::family::ModelSpec;
 use crate::spec::FeatureSpec;
 
@@ -132,6 +133,22 @@ fn merge_rounds(defaults: DefaultSettings, classes: usize, signal: f64) -> Defau
     }
 }
 
+/// Sets the omitted settings that decide what a new head reads. A trained head keeps its inputs.
+pub(super) fn fill_inputs(job: &mut JobSpec, written: &WrittenJob) {
+    if !written.has_usual_steps() || written.predecessor.has_head || written.from_job.is_some() {
+        return;
+    }
+    if let Some(norm) = job.model.embedding_norm_mut() {
+        norm.get_or_insert(DEFAULT_EMBEDDING_NORM);
+    }
+    let tokenizer = job.data.text.as_ref().map(|text| &text.tokenizer);
+    let has_words = matches!(tokenizer, Some(TokenizerSpec::File { .. }));
+    let is_new_head = job.model.state_shape().is_some() && !job.only_evaluates();
+    if let Some(features) = job.model.text_features_mut().filter(|_| has_words && is_new_head) {
+        features.get_or_insert_default();
+    }
+}
+
 /// Replaces the steps in the defaults of a tabular model. `signal` is the number
 /// of records times the job's Gaussian privacy parameter, and `norm` is the result of [`input_norm`].
 pub(super) fn adjust(
@@ -142,21 +159,19 @@ pub(super) fn adjust(
     norm: f64,
 ) -> DefaultSettings {
     let has_words = job.model.text_features().is_some();
-    let may_merge = written.stated.rounds.is_none() || written.is_independent();
     let HeadDefaults { clip, noise, max_step, rate } = constants(job);
     let is_sparse = has_only_sparse_inputs(job);
     let defaults = if is_sparse && job.privacy.mode.is_private() {
         let needed = noise * signal / (max_step * (1.0 + FINAL_RATE_FRACTION) / 2.0);
         let rounds = needed.clamp(WORD_ROUNDS.0, WORD_ROUNDS.1) as u32;
         DefaultSettings { rounds, sampling_rate: 1.0, ..defaults }
-    } else if has_words && may_merge && job.privacy.mode.is_private() {
+    } else if has_words && job.privacy.mode.is_private() {
         merge_rounds(defaults, job.data.output_width(), signal)
     } else {
         defaults
     };
-    // Edition 2 adapts the rate to a stated clip norm later, when the default one is final.
-    let stated = written.stated.clip_norm.filter(|_| !written.is_independent());
-    let clip_norm = stated.unwrap_or_else(|| round_to_two_digits(clip * norm));
+    // The rate follows a stated clip norm later, when the default one is final.
+    let clip_norm = round_to_two_digits(clip * norm);
     let usual_momentum = if is_sparse { WORD_MOMENTUM } else { MOMENTUM };
     let momentum = if written.derives_momentum() { usual_momentum } else { job.training.momentum };
     let effective_rate = if job.privacy.mode.is_private() {

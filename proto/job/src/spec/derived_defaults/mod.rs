@@ -4,19 +4,21 @@
 //!
 //! [`WrittenJob::resolve`] applies all rules. Each rule reads the written job, and the job that is being completed.
 
-#[cfg(test)]
-mod edition_tests;
-pub(super) mod eighteen;
+mod clipping;
+mod counts;
 mod exact_mean;
-pub(super) mod fifteen;
-mod fourteen;
 pub(super) mod heads;
+mod held_out;
+#[cfg(test)]
+mod independence_tests;
 mod measurements;
+mod measuring_rounds;
 mod networks;
+#[cfg(test)]
+mod optional_tests;
 pub(super) mod passes;
 mod pretrained;
-mod seventeen;
-pub(super) mod sixteen;
+pub(super) mod reading;
 mod tree_sizes;
 mod trees;
 
@@ -67,29 +69,29 @@ impl WrittenJob {
     /// Returns the job with every omitted setting chosen, for agencies that declare these numbers of records.
     #[must_use]
     pub fn resolve(&self, declared: &[u64]) -> JobSpec {
-        // Some optional settings depend on the rounds, and the steps in turn depend on them. Edition 1 takes those rounds
-        // from the outline.
-        let assumed = self.assumed_records();
-        let mut job = self.to_incomplete();
-        fill_required(&mut job, self, if self.is_independent() { declared } else { &assumed });
-        exact_mean::choose_weighting(&mut job);
-        let gets_optional_settings = self.gets_defaults_of_version_14();
-        if gets_optional_settings {
-            fourteen::fill(&mut job, self);
-            fifteen::fill(&mut job, self, declared);
-            sixteen::fill(&mut job, self);
-            seventeen::fill(&mut job, self);
-            eighteen::fill(&mut job, self);
+        let (mut job, records) = (self.to_incomplete(), total_records(declared));
+        // Some optional settings depend on the rounds, and the steps in turn depend on them.
+        fill_required(&mut job, self, declared);
+        if !self.has_omissions() {
+            return JobSpec { defaults: None, ..job };
         }
+        exact_mean::choose_weighting(&mut job);
+        counts::fill(&mut job, self);
+        heads::fill_inputs(&mut job, self);
+        job.data.max_windows_per_text = reading::windows_per_text(&job, self, declared);
+        clipping::fill(&mut job, self, records);
+        held_out::fill_split(&mut job, self);
+        reading::fill(&mut job, self);
+        held_out::fill_evaluation(&mut job, self);
         recipe::weight_agencies(&mut job, self, declared);
         fill_required(&mut job, self, declared);
-        if gets_optional_settings {
-            fourteen::fill_dependent(&mut job, self);
-            sixteen::fill_dependent(&mut job, self);
+        // These settings concern training, and would change a model that is only evaluated.
+        if !job.only_evaluates() {
+            measuring_rounds::fill(&mut job, self);
+            trees::fill_dependent(&mut job, self);
         }
-        if !self.version_limit().predates_release_0_8() {
-            pretrained::fill(&mut job, self, total_records(declared));
-        }
+        job.fill_recount();
+        pretrained::fill(&mut job, self, records);
         job.training.shrinkage =
             job.training.shrinkage.or(heads::default_shrinkage(&job, declared));
         exact_mean::keep_steps_plain(&mut job, self);
@@ -97,17 +99,12 @@ impl WrittenJob {
     }
 
     /// Returns the job for checks that come before its records are known. It has only the defaults that no job can do without,
-    /// for [`PLACEHOLDER_RECORDS`] at each agency, and so needs no newer software than its stated settings do. A complete
-    /// job is its own outline.
+    /// for [`PLACEHOLDER_RECORDS`] at each agency. A complete job is its own outline.
     #[must_use]
     pub fn outline(&self) -> JobSpec {
         let mut job = self.to_incomplete();
-        fill_required(&mut job, self, &self.assumed_records());
+        fill_required(&mut job, self, &vec![PLACEHOLDER_RECORDS; self.agencies.len()]);
         job
-    }
-
-    fn assumed_records(&self) -> Vec<u64> {
-        vec![PLACEHOLDER_RECORDS; self.agencies.len()]
     }
 }
 
@@ -124,12 +121,11 @@ fn fill_required(job: &mut JobSpec, written: &WrittenJob, declared: &[u64]) {
     fill_steps(job, written, &defaults);
     if written.derives_calibration() {
         let is_random = job.model.family().forest().is_some_and(|t| t.method == Method::Random);
-        let is_wanted = !written.version_limit().predates_release_0_4() && !is_random;
         job.training.calibration_rounds =
-            if is_wanted { calibration::default_rounds(job) } else { 0 };
+            if is_random { 0 } else { calibration::default_rounds(job) };
     }
     if written.recipe().is_none() {
-        let widened = networks::widen_clip_norm(job, written, defaults);
+        let widened = networks::widen_clip_norm(job, defaults);
         let chosen = pretrained::choose_rate(job, written, records, widened);
         let followed = networks::follow_stated_settings(job, written, chosen);
         fill_steps(job, written, &followed);

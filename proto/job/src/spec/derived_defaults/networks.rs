@@ -178,9 +178,8 @@ pub(super) fn default_settings(
     if let Some(adapters) = adapters(job).filter(|_| training.local.is_none()) {
         return adapter_defaults(job, written, records, adapters);
     }
-    let may_choose_adam = written.allows_version_15()
-        && written.has_usual_steps()
-        && (written.derives_optimiser() || training.has_second_moment());
+    let may_choose_adam =
+        written.has_usual_steps() && (written.derives_optimiser() || training.has_second_moment());
     let mut defaults = match &job.model {
         ModelSpec::Mlp(model)
             if may_choose_adam
@@ -221,7 +220,7 @@ pub(super) fn default_settings(
     if !privacy.mode.is_private() {
         (defaults.clip_norm, defaults.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
     }
-    if written.is_independent() && whole_network(job).is_some() {
+    if whole_network(job).is_some() {
         (defaults.rounds, defaults.sampling_rate) = graph_schedule(job, written, records);
     }
     if training.local.is_some() {
@@ -276,7 +275,7 @@ fn graph_schedule(job: &JobSpec, written: &WrittenJob, records: f64) -> (u32, f6
     (usual as u32, round_to_two_digits(rate))
 }
 
-/// Adapts the final learning rate to a stated first one or, from edition 2 on, a private head's rates to a stated clip norm.
+/// Adapts the final learning rate to a stated first one or a private head's rates to a stated clip norm.
 pub(super) fn follow_stated_settings(
     job: &JobSpec,
     written: &WrittenJob,
@@ -289,7 +288,7 @@ pub(super) fn follow_stated_settings(
         _ if written.stated.learning_rate.is_some() => {
             defaults.with_rate(job.training.learning_rate)
         }
-        Some(stated) if written.is_independent() && steps_by_clip_norm => {
+        Some(stated) if steps_by_clip_norm => {
             defaults.with_rate(defaults.learning_rate * (defaults.clip_norm / stated) as f32)
         }
         _ => defaults,
@@ -301,20 +300,13 @@ pub(super) fn follow_stated_settings(
 /// Gradients of a rare class have norms well above 1, so clipping at 1 makes the model underestimate that class's
 /// probability severalfold. Calibration rounds correct the remaining bias, so a job that has such rounds gets a smaller
 /// increase of the clip norm, and less noise. The defaults of a head on embeddings already assume such rounds.
-pub(super) fn widen_clip_norm(
-    job: &JobSpec,
-    written: &WrittenJob,
-    mut defaults: DefaultSettings,
-) -> DefaultSettings {
-    let is_open = written.is_independent()
-        || (written.stated.clip_norm.is_none() && written.stated.learning_rate.is_none());
-    let uses_defaults = is_open && job.training.local.is_none();
+pub(super) fn widen_clip_norm(job: &JobSpec, mut defaults: DefaultSettings) -> DefaultSettings {
     let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
     let is_head = heads::input_norm(job).is_some();
     let is_classifier =
         (is_head || matches!(job.model, ModelSpec::Mlp(_))) && !job.data.label.is_number();
     let is_calibrated = job.training.calibration_rounds > 0;
-    if !(uses_defaults && is_clipped && is_classifier)
+    if !(job.training.local.is_none() && is_clipped && is_classifier)
         || (is_head && (is_calibrated || heads::has_only_sparse_inputs(job)))
     {
         return defaults;
@@ -435,8 +427,7 @@ fn adapter_defaults(
     let (rate, momentum) = if is_adaptive { (*rate, *momentum) } else { (ADAPTER_SGD_RATE, 0.0) };
     let rounds = (passes * records / batch).clamp(*rounds, MAX_ADAPTER_ROUNDS).round();
     // A larger corpus gets larger batches, so that every text is still read once on average.
-    let may_grow = written.stated.rounds.is_none() || written.is_independent();
-    let batch = if may_grow { batch.max(records / MAX_ADAPTER_ROUNDS) } else { *batch };
+    let batch = batch.max(records / MAX_ADAPTER_ROUNDS);
     DefaultSettings {
         rounds: rounds as u32,
         learning_rate: rate,

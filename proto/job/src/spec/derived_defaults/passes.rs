@@ -1,4 +1,4 @@
-//! How often a job reads each record: a stated number of `passes`, and the limit on default passes from edition 3 on.
+//! How often a job reads each record: a stated number of `passes`, and the limit on default passes.
 //!
 //! The schedule of each family suits small datasets, where more passes lower the noise. On a large dataset it only enlarges
 //! batches whose mean gradient is already precise. The limit keeps the rounds, and almost stops the batches from growing.
@@ -6,7 +6,7 @@
 
 use super::{DefaultSettings, JobSpec, WrittenJob, networks, round_to_two_digits, total_records};
 use crate::spec::recipe::Passes;
-use crate::spec::{DEFAULT_RECORDS_PER_PERSON, Edition, SpecError, require};
+use crate::spec::{DEFAULT_RECORDS_PER_PERSON, SpecError, require};
 
 /// The most passes that a job file may ask for.
 const MAX_PASSES: f64 = 1000.0;
@@ -31,16 +31,11 @@ const MAX_COUNTED_RECORDS: f64 = 6.0;
 const AMPLE_SIGNAL: f64 = 100_000.0;
 
 /// Returns the most passes that a job gets by default, if its kind of model needs `reads` records. It may be infinite.
-pub(in crate::spec) fn limit(
-    job: &JobSpec,
-    written: &WrittenJob,
-    declared: &[u64],
-    reads: f64,
-) -> f64 {
+pub(in crate::spec) fn limit(job: &JobSpec, declared: &[u64], reads: f64) -> f64 {
     let all_records = job.training.weighted_records(declared);
     let units = all_records / records_per_unit(job);
     let records = all_records.min(MAX_COUNTED_RECORDS * units);
-    if written.edition() < Edition::Third || records <= MAX_SMALL_JOB {
+    if records <= MAX_SMALL_JOB {
         return f64::INFINITY;
     }
     let reads = reads * (records / GROWTH_START).max(1.0).sqrt().sqrt();
@@ -78,7 +73,7 @@ pub(super) fn network_settings(
     let reads = if networks::trains_adapters(job) { ADAPTER_READS } else { NETWORK_READS };
     // Fewer stated rounds may have larger batches, and further ones add passes.
     let rounds = written.stated.rounds.unwrap_or(usual.rounds).min(usual.rounds).max(1);
-    let highest_rate = limit(job, written, declared, reads) / f64::from(rounds);
+    let highest_rate = limit(job, declared, reads) / f64::from(rounds);
     DefaultSettings {
         sampling_rate: usual.sampling_rate.min(round_to_two_digits(highest_rate.min(1.0))),
         ..usual

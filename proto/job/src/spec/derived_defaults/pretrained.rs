@@ -1,4 +1,4 @@
-//! Smaller default steps for the tensors of a custom network that start from trained values. They belong to edition 3.
+//! Smaller default steps for the tensors of a custom network that start from trained values.
 //!
 //! Adam moves every weight by about its learning rate, even if the gradient is mostly noise. At the rate for random weights,
 //! those moves add up to the size of the weights, and erase what they have learned. `docs/reference/results/networks.md` has
@@ -6,7 +6,7 @@
 
 use super::{DefaultSettings, JobSpec, WrittenJob, networks, round_to_two_digits};
 use crate::family::graph::GraphTensor;
-use crate::spec::{Edition, OptimiserKind};
+use crate::spec::OptimiserKind;
 
 /// The largest fraction of the rate for random weights.
 const MAX_FRACTION: f64 = 0.3;
@@ -14,8 +14,8 @@ const MAX_FRACTION: f64 = 0.3;
 /// The fraction if the noise on a round's mean gradient has the norm of one clipped gradient.
 const FRACTION_AT_UNIT_NOISE: f64 = 0.25;
 
-/// Chooses the default learning rate of a network with pretrained tensors. Without new layers it needs no second rate, and so
-/// no new software. New layers get the rate that they would have on a frozen body.
+/// Chooses the default learning rate of a network with pretrained tensors. Without new layers it needs no second rate.
+/// New layers get the rate that they would have on a frozen body.
 pub(super) fn choose_rate(
     job: &JobSpec,
     written: &WrittenJob,
@@ -26,7 +26,7 @@ pub(super) fn choose_rate(
     let has_new_weights = split.new.iter().any(|tensor| tensor.fan_in().is_some());
     if split.new.is_empty() {
         defaults.with_rate(split.rate(job, records))
-    } else if has_new_weights && !written.version_limit().predates_release_0_8() {
+    } else if has_new_weights {
         defaults.with_rate(networks::graph_rate(split.new) as f32)
     } else {
         defaults
@@ -54,9 +54,7 @@ struct Split<'a> {
 impl<'a> Split<'a> {
     /// Returns `None` if the job has no pretrained tensors, or other steps than Adam's.
     fn find(job: &'a JobSpec, written: &WrittenJob) -> Option<Self> {
-        let applies = written.edition() >= Edition::Third
-            && written.has_usual_steps()
-            && job.training.optimiser == OptimiserKind::Adam;
+        let applies = written.has_usual_steps() && job.training.optimiser == OptimiserKind::Adam;
         let network = networks::whole_network(job).filter(|_| applies)?;
         let recognised = network.pretrained_tensors();
         let is_continued = job.from_job.is_some() || job.from_round.is_some();
@@ -89,10 +87,9 @@ mod tests {
     use super::*;
     use crate::family::graph::tests::DIGITS;
     use crate::spec::{ModelSpec, TrainingSpec};
-    use crate::{ModelState, ParameterLayout, Version};
+    use crate::{ModelState, ParameterLayout};
 
-    const PRIVATE: &str =
-        "defaults = 3\nprivacy = { mode = 'record', epsilon = 2.0, delta = 1e-6 }";
+    const PRIVATE: &str = "privacy = { mode = 'record', epsilon = 2.0, delta = 1e-6 }";
 
     /// Returns a job with a trained body, and a head whose weights have this rule.
     fn job(sections: &str, origin: &Value, head: &Value, has_constant_bias: bool) -> WrittenJob {
@@ -156,7 +153,7 @@ mod tests {
         let (usual, low) = (0.05, steps(&trained_job(PRIVATE, &json!("public"))).learning_rate);
         let zero_bias = job(PRIVATE, &json!("public"), &json!({ "normal": 0.02 }), true);
         let named = format!("{PRIVATE}\ntraining.new_layers = ['head']");
-        for mut job in [job_with_new_head(PRIVATE), zero_bias, trained_job(&named, &Value::Null)] {
+        for job in [job_with_new_head(PRIVATE), zero_bias, trained_job(&named, &Value::Null)] {
             let (resolved, training) = (job.resolve(&[200; 5]), steps(&job));
             assert_eq!(
                 (training.learning_rate, training.pretrained_learning_rate),
@@ -165,8 +162,6 @@ mod tests {
             assert!(training.is_new_layer("head.weight") && !training.is_new_layer("body.weight"));
             assert!(job.describe_defaults(&resolved).unwrap().contains("pretrained_learning_rate"));
             assert_eq!(job.complete_from(&resolved).training.pretrained_learning_rate, Some(low));
-            job.limit_version(Version::OF_RELEASE_0_7);
-            assert_eq!(steps(&job).pretrained_learning_rate, None);
         }
         let slow = job_with_new_head(&format!("{PRIVATE}\ntraining.learning_rate = 1e-5"));
         assert_eq!(steps(&slow).pretrained_learning_rate, None);

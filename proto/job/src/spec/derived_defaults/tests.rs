@@ -1,7 +1,6 @@
 //! Tests that omitted settings are derived from the agencies' declared record counts and that explicit ones are kept.
 
 use super::*;
-use crate::Version;
 use crate::manifest::Manifest;
 use crate::plan::Plan;
 use crate::plan::tests::JOB;
@@ -134,7 +133,7 @@ fn parse_errors_do_not_demand_optional_settings() {
 }
 
 #[test]
-fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_one() {
+fn a_head_is_scaled_unless_it_continues_a_plain_one() {
     let head = |more: &str| {
         let text = format!(
             r#"name = "h"
@@ -162,7 +161,6 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     let resolved = |job: WrittenJob| job.resolve(&[1000; 3]);
     let scaled = resolved(head(""));
     assert_eq!((head("").model.embedding_norm(), scaled.model.embedding_norm()), (None, Some(4.0)));
-    assert_eq!(resolved(head("[training]\nlearning_rate = 1.0")).model.embedding_norm(), None);
 
     // Without calibration rounds, a narrow clip would leave the probabilities too extreme.
     let uncalibrated = resolved(head("[evaluation]\nevery = 5\nkeep = \"best\""));
@@ -177,19 +175,15 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
         centring("[evaluation]\nevery = 3\nstopping = { metric = \"accuracy\", patience = 2 }"),
         Some(2)
     );
-    for unsuitable in ["rounds = 8", "learning_rate = 1.0", "optimiser = \"adam\""] {
-        assert_eq!(centring(&format!("[training]\n{unsuitable}")), None, "{unsuitable}");
-    }
-    for (refused, reason) in [("learning_rate = 1.0", "embedding_norm"), ("rounds = 8", "half")] {
+    assert_eq!(centring("[training]\nrounds = 8"), None);
+    for (refused, reason) in [("server.rule = 'adam'", "embedding_norm"), ("rounds = 8", "half")] {
         let job = resolved(head(&format!("[training]\ncentring_rounds = 5\n{refused}")));
         let error = job.validate_simulated().unwrap_err().to_string();
         assert!(error.contains("centring_rounds") && error.contains(reason), "{error}");
     }
 
-    let mut with_older_agency = head("");
-    with_older_agency.limit_version(Version::OF_RELEASE_0_4);
-    let plain = resolved(with_older_agency);
-    assert!(Version::minimum_for(&plain) < Version::FOURTEEN && plain.privacy.clip_norm == 1.0);
+    let mut plain = scaled.clone();
+    *plain.model.embedding_norm_mut().unwrap() = None;
     for earlier in [plain, scaled, resolved(head("embedding_norm = 2.0"))] {
         let mut continued = head("");
         continued.inherit_defaults_from(&earlier);
@@ -228,25 +222,8 @@ fn only_new_heads_get_text_features_and_later_stages_keep_their_inputs() {
     let resolved = |job: WrittenJob| job.resolve(&[3000; 3]);
     let new = resolved(text_head(3, ""));
     assert_eq!(new.model.parameters(0, 3), Some(3 * (8 + 1024 + 1)));
-    for explicit in ["embedding_norm = 4.0", "[training]\nlearning_rate = 1.0"] {
-        assert_eq!(resolved(text_head(3, explicit)).model.text_features(), None);
-    }
-    let mut older = text_head(3, "");
-    let party = crate::spec::Party {
-        name: "a",
-        version: Some(Version::OF_RELEASE_0_6),
-        can_be_awaited: true,
-    };
-    assert!(
-        older
-            .downgrade(&[party], |names| names.concat())
-            .into_iter()
-            .map(|(_, text)| text)
-            .collect::<String>()
-            .contains("hashed words")
-    );
-    let older = resolved(older);
-    assert_eq!(older.model.text_features(), None);
+    let mut older = new.clone();
+    *older.model.text_features_mut().unwrap() = None;
     for earlier in [new, older] {
         let mut continued = text_head(3, "");
         continued.inherit_defaults_from(&earlier);

@@ -3,7 +3,7 @@
 use super::networks::mu;
 use super::tree_sizes;
 use super::{DefaultSettings, JobSpec, ModelSpec, WrittenJob};
-use crate::family::trees::{Method, Trees};
+use crate::family::trees::{BUCKETS, Method, Trees};
 
 /// Typical Fisher information per record: the curvature `p * (1 - p)` of the log loss, rounded, if a fraction
 /// `p = 0.25` of the labels is positive.
@@ -12,14 +12,16 @@ const FISHER_INFORMATION_PER_RECORD: f64 = 0.2;
 /// Default number of rounds for greedy trees if evaluations select the model, as with early stopping.
 const MAX_GREEDY_ROUNDS: u32 = 400;
 
+/// The default of `model.folds`, if the columns to cross-fit have at most this many counts in a fold.
+const DEFAULT_FOLDS: u32 = 5;
+const MAX_COUNTS_PER_FOLD: usize = 400_000;
+
 /// Chooses the open model settings and rounds of a tree job with this many records.
 pub(super) fn fill_model(job: &mut JobSpec, written: &WrittenJob, records: u64) {
     let Some(stated) = written.model.family().forest() else { return };
     let can_be_greedy = stated.trees_per_round <= 1
         && stated.candidates as usize <= Trees::column_cardinalities(&job.data).len();
-    let method = if written.version_limit().predates_release_0_4() {
-        Method::Random
-    } else if job.privacy.mode.is_private() {
+    let method = if job.privacy.mode.is_private() {
         Method::Centred
     } else if can_be_greedy {
         Method::Greedy
@@ -39,10 +41,27 @@ pub(super) fn fill_model(job: &mut JobSpec, written: &WrittenJob, records: u64) 
     tree_sizes::fill_defaults(job, records);
     if let ModelSpec::Trees(model) = &job.model
         && written.stated.rounds.is_none()
-        && written.is_independent()
     {
         let capacity = model.trees / model.trees_per_round.max(1);
         job.training.rounds = job.training.rounds.min(capacity.max(1));
+    }
+}
+
+/// Sets the omitted settings that depend on the final method and columns.
+pub(super) fn fill_dependent(job: &mut JobSpec, written: &WrittenJob) {
+    let ModelSpec::Trees(trees) = &mut job.model else { return };
+    if trees.method == Method::Centred && job.data.label.exposure.is_some() {
+        job.data.balance_exposures.get_or_insert(true);
+    }
+    if trees.folds == 0 && !written.predecessor.has_trees && trees.method == Method::Greedy {
+        let wide = trees.columns.iter().map(|v| *v as usize).filter(|v| *v >= BUCKETS);
+        let counts = wide.sum::<usize>().saturating_mul(job.data.output_width().max(2));
+        // Two folds keep the statistics round of a very wide table short.
+        trees.folds = match counts {
+            0 => 0,
+            1..=MAX_COUNTS_PER_FOLD => DEFAULT_FOLDS,
+            _ => 2,
+        };
     }
 }
 

@@ -34,8 +34,20 @@ impl WrittenJob {
 }
 
 impl JobSpec {
-    /// Parses and validates a complete job file, such as a stored one. Of a file that omits settings, it returns the
-    /// [outline](WrittenJob::outline); to run such a job, use [`WrittenJob::resolve`].
+    /// Parses and validates a job that [`Self::to_full_toml`] has written. No default applies to it, so it means the same in
+    /// every release.
+    ///
+    /// # Errors
+    /// Reports every error in the file.
+    pub fn from_full_toml(text: &str) -> Result<Self, SpecError> {
+        let spec: Self =
+            tributary_settings::via_json::parse(text).map_err(add_validation_errors)?;
+        spec.validate()?;
+        Ok(spec)
+    }
+
+    /// Parses and validates a job file, and returns its [outline](WrittenJob::outline). To run such a job, use
+    /// [`WrittenJob::resolve`].
     ///
     /// # Errors
     /// Reports every error in the file.

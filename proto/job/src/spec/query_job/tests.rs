@@ -115,7 +115,12 @@ fn queries_need_manifest_version_5() {
     let error = with_version(4).validate().unwrap_err().to_string();
     assert!(error.contains("version 4 of the manifest does not support queries"), "{error}");
     let hash = "0".repeat(64);
-    let start = Some(Start { job: hash.clone(), state_hash: hash, stages: Vec::new() });
+    let start = Some(Start {
+        job: hash.clone(),
+        state_hash: hash,
+        stages: Vec::new(),
+        statistics_version: None,
+    });
     let error = Manifest { start, ..with_version(5) }.validate().unwrap_err().to_string();
     assert!(error.contains("cannot continue another job"), "{error}");
 }

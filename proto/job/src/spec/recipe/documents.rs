@@ -3,7 +3,7 @@
 //! It uses only the job's settings, the cards and the declared counts, which are public.
 
 use crate::data::text_length::{CHARACTERS_PER_TOKEN, TextKind, windows_per_unit};
-use crate::spec::derived_defaults::fifteen;
+use crate::spec::derived_defaults::reading;
 use crate::spec::{JobSpec, WrittenJob};
 
 /// The learning rate as a share of that for short texts. A base already predicts prose well, so large steps do more harm than good.
@@ -67,7 +67,7 @@ impl WrittenJob {
         let Some(text) = &self.data.text else { return };
         let windows = characters.div_ceil(CHARACTERS_PER_TOKEN).div_ceil(text.context.max(1));
         let is_open = self.data.max_windows_per_text.is_none()
-            && fifteen::windows_per_text(&self.outline(), self, &[]).is_some();
+            && reading::windows_per_text(&self.outline(), self, &[]).is_some();
         if is_open && self.recipe().is_some() && TextKind::Document.is_long(characters) {
             self.data.max_windows_per_text =
                 Some(windows_per_unit(windows, self.data.person_column.is_some()));
@@ -81,8 +81,7 @@ impl WrittenJob {
 pub(in crate::spec) fn document_length(written: &WrittenJob) -> Option<f64> {
     let data = &written.data;
     let texts_per_unit = windows_per_unit(1, data.person_column.is_some());
-    let windows = data.max_windows_per_text.or(written.older_software.lifted_windows);
-    let windows = windows.unwrap_or(1).div_ceil(texts_per_unit);
+    let windows = data.max_windows_per_text.unwrap_or(1).div_ceil(texts_per_unit);
     let tokens = f64::from(windows) * f64::from(data.text.as_ref()?.context);
     let length = tokens / f64::from(TextKind::Document.short_context());
     let trains = written.recipe().is_some() && !written.only_evaluates();
@@ -93,7 +92,7 @@ pub(in crate::spec) fn document_length(written: &WrittenJob) -> Option<f64> {
 pub(in crate::spec) fn weight_agencies(job: &mut JobSpec, written: &WrittenJob, declared: &[u64]) {
     let limit = default_weight_limit(declared);
     let is_exceeded = declared.iter().any(|count| *count > limit);
-    if is_exceeded && written.allows_version_16() && document_length(written).is_some() {
+    if is_exceeded && document_length(written).is_some() {
         job.training.max_agency_weight.get_or_insert(limit);
     }
 }
@@ -108,7 +107,6 @@ fn default_weight_limit(declared: &[u64]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Version;
 
     const UNEQUAL: [u64; 9] = [2330, 963, 844, 239, 134, 92, 80, 52, 39];
 
@@ -172,9 +170,5 @@ mod tests {
         let windows = "max_windows_per_text = 8";
         let unlimited = parse(512, windows, "max_agency_weight = 9999");
         assert_eq!(resolve(&unlimited, &UNEQUAL), (4.0, 31, 0.000_28, Some(9999)));
-        assert_eq!(Version::minimum_for(&unlimited.outline()), Version::SIXTEEN);
-        let mut older = parse(512, windows, "");
-        older.limit_version(Version::OF_RELEASE_0_6);
-        assert_eq!(resolve(&older, &UNEQUAL), (4.0, 31, 0.000_28, None));
     }
 }

@@ -7,13 +7,13 @@
 mod documents;
 
 use self::documents::Corpus;
-pub(super) use self::documents::{document_length, weight_agencies};
+pub(super) use self::documents::weight_agencies;
 use super::derived_defaults::passes::{self, share_of_round};
 use super::derived_defaults::{
     CLIP_NORM, DefaultSettings, concentrated_mu, round_to_two_digits, total_records,
 };
 pub use super::written::{Auto, Passes};
-use super::{Edition, JobSpec, ModelSpec, OptimiserKind, WrittenJob};
+use super::{JobSpec, ModelSpec, OptimiserKind, WrittenJob};
 use crate::family::LoraSpec;
 
 /// The largest default rank, at which the constants below were measured.
@@ -174,11 +174,7 @@ fn schedule(
     signal: f64,
 ) -> (f64, f64) {
     let corpus = Corpus::new(job, written, declared);
-    let records = if written.edition() >= Edition::Third {
-        job.training.weighted_records(declared).max(1.0)
-    } else {
-        (total_records(declared) as f64).max(1.0)
-    };
+    let records = job.training.weighted_records(declared).max(1.0);
     let is_private = job.privacy.mode.is_private();
     let count = match passes {
         Passes::Count(count) => count,
@@ -200,7 +196,7 @@ fn schedule(
         return passes::schedule_for_count(written, count, usual_rounds);
     }
     let reads = if corpus.is_some() { passes::DOCUMENT_READS } else { passes::ADAPTER_READS };
-    let limit = passes::limit(job, written, declared, reads);
+    let limit = passes::limit(job, declared, reads);
     let sampling_rate = share_of_round(count.min(limit), usual_rounds);
     (
         written.stated.rounds.map_or(usual_rounds, f64::from),

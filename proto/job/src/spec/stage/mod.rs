@@ -170,12 +170,6 @@ impl Stage {
             && !also_held_out
     }
 
-    /// Removes what releases before 0.7.0 cannot read. The stages then add up, which is an upper bound too.
-    pub fn omit_version_16(&mut self) {
-        self.plan_epsilon = None;
-        self.periods.clear();
-    }
-
     /// Whether this is the stage's dataset, or its dataset is unknown.
     fn may_have_read(&self, dataset: &str) -> bool {
         self.dataset.is_empty() || self.dataset == dataset

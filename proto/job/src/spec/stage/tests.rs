@@ -103,8 +103,6 @@ fn a_total_is_the_largest_of_any_period() {
         assert_eq!(after_two_years(incomparable), (5.0, 0.25));
     }
     let interrupted = Stage { plan_epsilon: Some(3.0), ..on("notes", "2026", 2.0) };
-    let mut stages = [on("notes", "2025", 1.0), interrupted, on("notes", "2026", 2.0)];
+    let stages = [on("notes", "2025", 1.0), interrupted, on("notes", "2026", 2.0)];
     assert_eq!(total(&stages), (3.0, 0.125));
-    stages.iter_mut().for_each(Stage::omit_version_16);
-    assert_eq!(total(&stages), (5.0, 0.375));
 }

@@ -8,7 +8,7 @@ use super::{TrainingSpec, Weighting};
 use crate::spec::{JobSpec, SpecError, require};
 
 impl TrainingSpec {
-    /// The default of `min_weight_share` with `defaults = 3`.
+    /// The default of `min_weight_share`.
     pub const DEFAULT_MIN_WEIGHT_SHARE: f64 = 2.0 / 3.0;
 
     /// Returns how much an agency that declares `records` counts in a training round, relative to the others.

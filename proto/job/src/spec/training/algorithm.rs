@@ -9,7 +9,8 @@ use tributary_settings::nearest::nearest;
 
 use super::server_rule::Rule;
 use super::{OptimiserKind, TrainingSpec};
-use crate::spec::{JobSpec, SpecError, require};
+use crate::spec::written::ExplicitKeys;
+use crate::spec::{SpecError, require};
 
 /// The `[training]` settings of each algorithm, by name.
 const PRESETS: &str = include_str!("algorithms.toml");
@@ -75,7 +76,7 @@ impl Preset {
     /// that the file states are kept. A file without that key, or that is not TOML, is returned unchanged.
     ///
     /// # Errors
-    /// If the algorithm is unknown, or the file does not have the newest defaults.
+    /// If the algorithm is unknown, or the file is a saved job.
     pub fn expand(text: &str) -> Result<String, SpecError> {
         // Most files name no algorithm, and a custom network makes them slow to parse.
         let file = text.contains("algorithm").then(|| text.trim_start_matches('\u{feff}').parse());
@@ -87,12 +88,11 @@ impl Preset {
         let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
         let preset = Self::from_name(&name).map_err(|problem| SpecError::new(FIELD, problem))?;
         // A job that a run has saved states every setting, and so would override the whole preset.
-        let problem = format!(
-            "needs the line `{}` at the top of the file. Settings that the file states override the algorithm's, so also \
-             remove the optimiser, learning rates, momentum, clip norm and sampling rate unless you want to keep them",
-            JobSpec::NEWEST_DEFAULTS
-        );
-        require(file.get("defaults").and_then(Value::as_integer) >= Some(3), FIELD, problem)?;
+        let problem = "has no effect on a job that states every setting, as a saved one does. Remove the optimiser, learning \
+             rates, momentum, clip norm and sampling rate unless you want to keep them";
+        let is_saved =
+            !file.contains_key("defaults") && ExplicitKeys::parse(text).states_usual_settings();
+        require(!is_saved, FIELD, problem)?;
         let mut omitted = Vec::new();
         list_omitted("training", preset.0, training, &mut omitted);
         edit::apply(text, &omitted, &[FIELD.to_owned()])
@@ -140,10 +140,10 @@ mod tests {
     use super::*;
     use crate::plan::tests::JOB;
     use crate::spec::training::Weighting;
-    use crate::{Version, WrittenJob};
+    use crate::{JobSpec, WrittenJob};
 
     fn file(training: &str, privacy: &str) -> String {
-        let mut file: Table = format!("defaults = 3\n{JOB}").parse().unwrap();
+        let mut file: Table = JOB.parse().unwrap();
         file.insert("training".into(), Value::Table(training.parse().unwrap()));
         file.insert("privacy".into(), Value::Table(privacy.parse().unwrap()));
         file.to_string()
@@ -163,7 +163,6 @@ mod tests {
             assert_eq!(training.algorithm_name(), name.replace("own-intercept", "fedavg"));
             assert_eq!(training.final_learning_rate, None, "{name}");
             assert_eq!((job.privacy.clip_norm, job.privacy.sampling_rate), (1e6, 1.0), "{name}");
-            assert_eq!(Version::minimum_for(&job), Version::EIGHTEEN);
             let is_weighted = training.weighting == Some(Weighting::Records);
             assert_eq!(is_weighted, !["fedsgd", "scaffold"].contains(&name.as_str()), "{name}");
         }
@@ -193,8 +192,9 @@ mod tests {
     #[test]
     fn a_preset_is_refused_where_it_would_not_be_what_its_name_says() {
         let problem = |text: &str| WrittenJob::from_toml(text).unwrap_err().to_string();
-        let saved = file("algorithm = 'fedavg'", NO_PRIVACY).replace("defaults = 3", "");
-        assert!(problem(&saved).contains("needs the line `defaults = 3`"));
+        let saved = JobSpec::from_toml(JOB).unwrap().to_full_toml().unwrap();
+        let saved = saved.replace("[training]", "[training]\nalgorithm = 'fedsgd'");
+        assert!(problem(&saved).contains("states every setting"));
         let misspelt = problem(&file("algorithm = 'fedavgg'", NO_PRIVACY));
         assert!(misspelt.contains("did you mean `fedavg"), "{misspelt}");
     }

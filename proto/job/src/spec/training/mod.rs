@@ -28,7 +28,7 @@ use crate::serde_defaults::is_default;
 pub struct TrainingSpec {
     /// A named algorithm: `fedsgd`, `fedavg`, `fedprox`, `scaffold`, `fedavgm`, `fedadagrad`, `fedadam`, `fedyogi` or
     /// `own-intercept`. It stands for `exact_mean` and for that algorithm's `local`, `server`, `optimiser`, `momentum` and
-    /// `learning_rate`. Settings that the file states override these. Needs `defaults = 3`.
+    /// `learning_rate`. Settings that the file states override these.
     // A parsed job never has it, because the parser first replaces it by those settings.
     #[serde(skip_serializing, deserialize_with = "refuse_unexpanded")]
     #[schemars(!skip_serializing)]
@@ -40,7 +40,7 @@ pub struct TrainingSpec {
     /// Number of final rounds, included in `rounds`, that recalibrate the model instead of training it. They fit a
     /// scale and a shift of its scores, so that predicted probabilities or values are correct on average, and have the
     /// same privacy cost as other rounds. The default is `rounds / 8`, clamped to between 3 and 12, in a private job
-    /// that has a label and at least 12 rounds, has `defaults = 2` or 3 or omits `privacy.clip_norm`, and uses neither
+    /// that has a label and at least 12 rounds, and uses neither
     /// fairness attribution nor the tree method `random`. Otherwise the default is 0.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(default = "no_schema_default")]
@@ -53,8 +53,8 @@ pub struct TrainingSpec {
     pub tail_rounds: Option<u32>,
     /// Number of first rounds, included in `rounds`, that measure the mean embedding of a private classifier on a
     /// frozen encoder or on a column of vectors. Later rounds subtract it before clipping, so that noise harms the
-    /// model less. The default is 4 % of the rounds, in a job that has `defaults = 2` or 3 or sets neither the clip
-    /// norm nor the optimiser's settings, and has at least 12 rounds besides the calibration rounds. With early
+    /// model less. The default is 4 % of the rounds, in a job that has at least 12 rounds
+    /// besides the calibration rounds. With early
     /// stopping it is less than `evaluation.every`. 0 turns it off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub centring_rounds: Option<u32>,
@@ -63,30 +63,29 @@ pub struct TrainingSpec {
     /// has at least 20 rounds and omits a derived setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recount: Option<bool>,
-    /// Whether the row account of a job on texts or pictures counts the files that agencies cannot use. It is the
-    /// default of a private job that omits a derived setting, and of any other job whose manifest version has this count.
+    /// Whether the row account of a job on texts or pictures counts the files that agencies cannot use. It is on
+    /// by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_unusable_files: Option<bool>,
     /// With `data.label.targets`: whether the row account counts rows without any label and unreadable lists of codes, a job
     /// with a `min_weight_share` is held while no agency that offers a target takes part, and its results warn of targets
-    /// whose agencies were missing. It is the default with `defaults = 3`, and in any other job of manifest version 18.
+    /// whose agencies were missing. It is on by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_for_targets: Option<bool>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
-    /// has neither `server` nor `local`, the optimiser, momentum and final learning rate also get derived defaults. Without
-    /// `defaults = 2` or 3, they do so only if the job omits all four.
+    /// has neither `server` nor `local`, the optimiser, momentum and final learning rate also get derived defaults.
     #[schemars(default = "no_schema_default")]
     pub learning_rate: f32,
     /// Learning rate of the last training round before any calibration rounds. The rate changes linearly from
     /// `learning_rate` to this value. Without a derived default, it equals `learning_rate`.
     pub final_learning_rate: Option<f32>,
     /// For a custom network: the first learning rate of all tensors outside `new_layers`. It falls in proportion to
-    /// `learning_rate`. With `defaults = 3` and Adam, a network with both pretrained and new layers gets at most 0.3
+    /// `learning_rate`. With Adam, a network with both pretrained and new layers gets at most 0.3
     /// times the default rate for random weights, and less if it is deep or has much noise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pretrained_learning_rate: Option<f32>,
     /// The tensors that keep `learning_rate` beside a `pretrained_learning_rate`, selected as in `personal`. With
-    /// `defaults = 3` and Adam, the default is those that do not start from trained values.
+    /// Adam, the default is those that do not start from trained values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_layers: Option<Vec<String>>,
     /// Heavy-ball momentum in `[0, 1)`. With Adam, this is the decay rate of the first moment (beta1).
@@ -125,7 +124,7 @@ pub struct TrainingSpec {
     pub max_agency_weight: Option<u64>,
     /// The share of the agencies' total weight that a round needs, from 0 to 1. The aggregator holds the job while less
     /// is available. An agency's weight is its declared records, up to `max_agency_weight`, or equal for all if model
-    /// updates are averaged equally. The default is two thirds with `defaults = 3`, and otherwise 0.
+    /// updates are averaged equally. The default is two thirds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_weight_share: Option<f64>,
     /// Personalised tensors, which each agency trains locally and never sends. Select them by name, by layer

@@ -2,9 +2,12 @@
 
 use toml::{Table, Value};
 
-use super::{Edition, WrittenJob};
+use super::{ExplicitKeys, WrittenJob};
 use crate::family::TextFeatures;
 use crate::spec::{JobSpec, OptimiserKind};
+
+/// The value of the key `defaults` that names today's defaults.
+const DEFAULTS_KEY: u32 = 3;
 
 impl JobSpec {
     /// Serialises the job with every setting. The function is not generic, so that other crates do not compile the serialiser
@@ -25,6 +28,9 @@ impl WrittenJob {
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         let job = self.outline();
         let text = job.to_full_toml()?;
+        if self.is_complete {
+            return Ok(text);
+        }
         let Ok(mut file) = toml::from_str::<Table>(&text) else { return Ok(text) };
         for (name, key) in self.derived_keys(&job) {
             section(&mut file, name).map(|section| section.remove(key));
@@ -32,7 +38,13 @@ impl WrittenJob {
         for (name, key, value) in self.unserialised_values(&job) {
             section(&mut file, name).map(|section| section.entry(key).or_insert(value));
         }
-        toml::to_string(&file)
+        let text = toml::to_string(&file)?;
+        if self.has_omissions() && ExplicitKeys::parse(&text).states_every_setting(&job) {
+            // The file would otherwise be read as a saved job.
+            file.entry("defaults").or_insert(DEFAULTS_KEY.into());
+            return toml::to_string(&file);
+        }
+        Ok(text)
     }
 
     /// Returns the settings of the outline `job` that a reader of the file derives again, as (section, key).
@@ -65,14 +77,14 @@ impl WrittenJob {
     /// Returns the values that serialisation leaves out, for the stated settings that would then get another default.
     fn unserialised_values(&self, job: &JobSpec) -> Vec<(&'static str, &'static str, Value)> {
         let mut values = Vec::new();
-        if self.stated.calibration_rounds.is_some() && self.may_derive_calibration() {
+        if self.stated.calibration_rounds.is_some() {
             values.push(("training", "calibration_rounds", 0.into()));
         }
         let may_get_adam = self.passes.is_some() || self.has_usual_steps();
         if may_get_adam && !self.derives_optimiser() && self.training.server.is_none() {
             values.push(("training", "optimiser", "sgd".into()));
         }
-        if self.stated.tree_method.is_some() && self.may_derive_tree_method() {
+        if self.stated.tree_method.is_some() {
             values.push(("model", "method", "random".into()));
         }
         for (key, _) in self.stated.switches_turned_off(job) {
@@ -81,18 +93,22 @@ impl WrittenJob {
         values
     }
 
-    /// Returns a warning if a switch that this job turns off is on in its resolved form `job`.
+    /// Returns a warning for each stated setting that has no effect on `job`, this job's resolved form.
     #[must_use]
-    pub fn describe_ignored_settings(&self, job: &JobSpec) -> Option<String> {
-        let ignored = self.stated.switches_turned_off(job).into_iter().filter(|(_, is_on)| *is_on);
-        let ignored: Vec<_> = ignored.map(|(key, _)| format!("data.{key} = false")).collect();
-        let reason = if self.edition() < Edition::Third {
-            "a file without `defaults = 3` cannot turn such a default off"
-        } else {
-            "it must split its records like the job that it builds on"
-        };
-        (!ignored.is_empty())
-            .then(|| format!("the job ignores {}, because {reason}", ignored.join(", ")))
+    pub fn describe_ignored_settings(&self, job: &JobSpec) -> Vec<String> {
+        let edition = self.defaults.filter(|number| *number < DEFAULTS_KEY).map(|number| {
+            format!(
+                "the job ignores defaults = {number}, because there is one set of defaults: remove that line, and state the \
+                 settings that should differ"
+            )
+        });
+        let switches = self.stated.switches_turned_off(job).into_iter().filter(|(_, is_on)| *is_on);
+        let switches = switches.map(|(key, _)| {
+            format!(
+                "the job ignores data.{key} = false, because it must split its records like the job that it builds on"
+            )
+        });
+        edition.into_iter().chain(switches).collect()
     }
 
     /// Describes the defaults that this job has in its resolved form `job`, in job file syntax.

@@ -1,12 +1,11 @@
 //! Defaults that are independent of record counts.
 //!
-//! They are filled in when a job file is read, so manifests and older nodes always see explicit values. Defaults that
+//! They are filled in when a job file is read, so manifests always have explicit values. Defaults that
 //! depend on record counts are in `derived_defaults/`.
 
 use toml::de::DeTable;
 
-use super::Edition;
-use crate::spec::{JobSpec, PrivacyMode, SecureAggregationSpec};
+use crate::spec::{JobSpec, SecureAggregationSpec};
 
 /// The default clip norm in privacy mode `none`. It is large enough to clip few records, and small enough for fine
 /// quantisation.
@@ -17,6 +16,22 @@ pub(in crate::spec) const SAMPLING_RATE: f64 = 1.0;
 
 /// Placeholder delta for mode `none`, which does not use it.
 const DELTA: f64 = 1e-6;
+
+/// The settings that have defaults, and that every release writes into a saved job.
+const ALWAYS_SAVED: [(&str, &[&str]); 3] = [
+    ("training", &["rounds", "learning_rate", "momentum", "seed"]),
+    ("privacy", &["delta", "clip_norm", "sampling_rate", "statistics_noise_multiplier"]),
+    (
+        "secure_aggregation",
+        &[
+            "corrupt_fraction",
+            "dropout_fraction",
+            "min_survivors",
+            "max_attempts",
+            "spare_attempts",
+        ],
+    ),
+];
 
 /// The keys that a job file sets explicitly.
 pub(in crate::spec) struct ExplicitKeys<'a>(DeTable<'a>);
@@ -30,32 +45,29 @@ impl<'a> ExplicitKeys<'a> {
     pub(in crate::spec) fn lacks(&self, section: &str, key: &str) -> bool {
         self.0.get(section).is_none_or(|section| section.get_ref().get(key).is_none())
     }
+
+    /// Whether the file has the settings that any saved job has.
+    pub(in crate::spec) fn states_usual_settings(&self) -> bool {
+        ALWAYS_SAVED.iter().all(|(section, keys)| keys.iter().all(|key| !self.lacks(section, key)))
+    }
+
+    /// Whether the file has every setting that it would have if `job` were saved.
+    pub(super) fn states_every_setting(&self, job: &JobSpec) -> bool {
+        let states_noise = |section| !self.lacks(section, "noise_multiplier");
+        self.states_usual_settings()
+            && (job.evaluation.is_none() || states_noise("evaluation"))
+            && (job.fairness.is_none() || states_noise("fairness"))
+    }
 }
 
 /// Fills in defaults for the settings that the file omits.
 pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
-    let has_survivor_floor = spec.privacy.mode.is_private()
-        && spec.privacy.mode != PrivacyMode::Central
-        && !spec.is_query();
-    let is_independent = Edition::from_setting(spec.defaults) >= Edition::Second;
-    let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);
-    if !given.0.contains_key("secure_aggregation") {
-        *thresholds = SecureAggregationSpec::for_agencies(agencies);
-    } else if is_independent
-        || (has_survivor_floor
-        && given.lacks("secure_aggregation", "min_survivors")
-        // The section's own default could never be met.
-        && agencies < usize::from(thresholds.min_survivors))
-    {
-        let usual = SecureAggregationSpec::for_agencies(agencies);
-        if given.lacks("secure_aggregation", "min_survivors") {
-            thresholds.min_survivors = usual.min_survivors;
-        }
-        if given.lacks("secure_aggregation", "dropout_fraction") {
-            thresholds.dropout_fraction = usual.dropout_fraction;
-        }
-    } else if given.lacks("secure_aggregation", "dropout_fraction") {
-        thresholds.fit_dropouts(agencies);
+    let usual = SecureAggregationSpec::for_agencies(spec.agencies.len());
+    if given.lacks("secure_aggregation", "min_survivors") {
+        spec.secure_aggregation.min_survivors = usual.min_survivors;
+    }
+    if given.lacks("secure_aggregation", "dropout_fraction") {
+        spec.secure_aggregation.dropout_fraction = usual.dropout_fraction;
     }
     let (privacy, lacks) = (&mut spec.privacy, |key: &str| given.lacks("privacy", key));
     if lacks("delta") && !privacy.mode.is_private() {
@@ -74,6 +86,7 @@ mod tests {
     use super::*;
     use crate::manifest::Manifest;
     use crate::plan::tests::{JOB, manifest, plan};
+    use crate::spec::PrivacyMode;
     use tributary_secagg::Thresholds;
 
     fn without_thresholds(text: &str) -> String {
@@ -134,37 +147,12 @@ mod tests {
     }
 
     #[test]
-    fn empty_secure_aggregation_section_gets_fixed_defaults() {
-        let empty = format!("{}[secure_aggregation]\n", without_thresholds(JOB));
-        let spec = JobSpec::from_toml(&empty).unwrap().secure_aggregation;
-        assert_eq!((spec.min_survivors, spec.dropout_fraction), (5, 0.2));
-    }
-
-    #[test]
-    fn spare_attempts_alone_keep_a_small_job_feasible() {
-        let u_min = |n| {
-            plan(&format!("{}[secure_aggregation]\nspare_attempts = 4\n", job_with_agencies(n)))
-                .thresholds
-                .u_min
-        };
-        assert_eq!([3, 4, 5].map(u_min), [3, 3, 5]);
-    }
-
-    /// The default dropout fraction is lowered only if no secure aggregation graph for that number of agencies
-    /// tolerates it.
-    #[test]
-    fn default_dropout_fraction_is_lowered_for_large_rosters() {
-        let dropouts = |agencies: usize, lines: &str| {
-            let text = format!("{}[secure_aggregation]\n{lines}", job_with_agencies(agencies));
-            JobSpec::from_toml(&text).unwrap().secure_aggregation.dropout_fraction
-        };
-        assert_eq!([129, 364, 365, 2000].map(|n| dropouts(n, "")), [0.2, 0.2, 0.1, 0.1]);
-        assert_eq!(dropouts(400, "corrupt_fraction = 0.05"), 0.2);
-        assert_eq!(
-            dropouts(400, "dropout_fraction = 0.2"),
-            0.2,
-            "an explicit setting must be kept"
-        );
+    fn a_section_gets_the_same_thresholds_as_a_job_without_it() {
+        for agencies in [3, 5, 400] {
+            let text = job_with_agencies(agencies);
+            let with_section = JobSpec::from_toml(&format!("{text}[secure_aggregation]\n"));
+            assert_eq!(with_section.unwrap(), JobSpec::from_toml(&text).unwrap());
+        }
     }
 
     #[test]

@@ -16,7 +16,6 @@ impl WrittenJob {
             self.predecessor.key_column.as_deref().filter(|_| self.data.key_column.is_none());
         let is_open = job.splits_records()
             && !self.only_evaluates()
-            && self.allows_version_16()
             && (earlier.is_some() || !self.inherits_split());
         if !is_open && self.data.key_column.is_none() {
             return Vec::new();

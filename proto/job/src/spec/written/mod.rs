@@ -3,16 +3,15 @@
 //! Drafts, submissions and scenarios change a [`WrittenJob`]. Plans, manifests and nodes see only the [`JobSpec`] that
 //! [`WrittenJob::resolve`] returns. The rules for omitted settings are in `derived_defaults/`.
 
-mod edition;
 mod file;
 mod fixed_defaults;
 mod inheritance;
 mod key;
 mod offers;
+mod omissions;
 mod passes;
 mod stated;
 
-pub use self::edition::Edition;
 pub(super) use self::fixed_defaults::{CLIP_NORM, ExplicitKeys, SAMPLING_RATE};
 pub use self::passes::{Auto, Passes};
 use self::stated::StatedSettings;
@@ -26,7 +25,6 @@ use super::{
 };
 use crate::period::Period;
 use crate::query::QuerySpec;
-use crate::version::Version;
 
 /// A job before its omitted settings are chosen. [`JobSpec`] describes the settings in full.
 #[derive(Debug, Clone, PartialEq)]
@@ -41,8 +39,6 @@ pub struct WrittenJob {
     pub periods: Vec<Period>,
     /// How often each record is read.
     pub passes: Option<Passes>,
-    /// The number of the [`Edition`].
-    pub defaults: Option<u32>,
     /// How rows become features and a label.
     pub data: DataSpec,
     /// The model. An omitted size of trees is 0.
@@ -64,6 +60,9 @@ pub struct WrittenJob {
     /// The second job whose model is evaluated.
     pub compared_with: Option<ComparedSpec>,
     description: String,
+    defaults: Option<u32>,
+    /// Whether the job states every setting.
+    is_complete: bool,
     repair: Option<RepairSpec>,
     card: Option<CardSpec>,
     query: Option<QuerySpec>,
@@ -74,18 +73,6 @@ pub struct WrittenJob {
     fairness: Option<FairnessSpec>,
     pub(super) stated: StatedSettings,
     pub(super) predecessor: Predecessor,
-    pub(super) older_software: OlderSoftware,
-}
-
-/// What a job must allow for because a party has older software.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct OlderSoftware {
-    /// The newest manifest version that the defaults may need.
-    version_limit: Option<Version>,
-    /// Whether the privacy costs of evaluation and training may add up, as they do before manifest version 12.
-    pub composes_sequentially: bool,
-    /// A `data.max_windows_per_text` that the job had to give up. It still tells the recipe how long the texts are.
-    pub lifted_windows: Option<u32>,
 }
 
 /// What an earlier job has decided for the job that builds on its model.
@@ -105,14 +92,18 @@ impl WrittenJob {
     /// Separates the settings that a file states from those that it omits. `parsed` is that file as serde has read it.
     pub(super) fn from_file(mut parsed: JobSpec, given: &ExplicitKeys<'_>) -> Self {
         fixed_defaults::fill(&mut parsed, given);
-        if parsed.is_query() {
-            return parsed.into();
-        }
-        let stated = StatedSettings::take(&mut parsed, &|section, key| !given.lacks(section, key));
-        Self::new(parsed, stated)
+        let is_complete = parsed.is_query()
+            || parsed.continuation.is_some()
+            || (parsed.defaults.is_none() && given.states_every_setting(&parsed));
+        // A saved job leaves out what is off, such as the optimiser `sgd`.
+        let states = |section: &str, key: &str| {
+            (is_complete && section != "data") || !given.lacks(section, key)
+        };
+        let stated = StatedSettings::take(&mut parsed, &states);
+        Self::new(parsed, stated, is_complete)
     }
 
-    fn new(job: JobSpec, stated: StatedSettings) -> Self {
+    fn new(job: JobSpec, stated: StatedSettings, is_complete: bool) -> Self {
         Self {
             name: job.name,
             description: job.description,
@@ -121,6 +112,7 @@ impl WrittenJob {
             periods: job.periods,
             passes: job.passes,
             defaults: job.defaults,
+            is_complete: is_complete && job.passes.is_none(),
             data: job.data,
             model: job.model,
             training: job.training,
@@ -140,7 +132,6 @@ impl WrittenJob {
             compared_with: job.compared_with,
             stated,
             predecessor: Predecessor::default(),
-            older_software: OlderSoftware::default(),
         }
     }
 
@@ -229,25 +220,6 @@ impl WrittenJob {
         Ok(Self { name, periods, ..self })
     }
 
-    /// Restricts the defaults to settings that this manifest version supports. Stated settings are kept, even if they need a
-    /// newer version.
-    pub fn limit_version(&mut self, version: Version) {
-        self.older_software.version_limit = Some(version.min(self.version_limit()));
-    }
-
-    /// Returns the newest manifest version that the job's defaults may need.
-    #[must_use]
-    pub fn version_limit(&self) -> Version {
-        self.older_software.version_limit.unwrap_or(Version::NEWEST)
-    }
-
-    /// Leaves most of the job's epsilon to training, for a job that may run under a manifest version before 12. Those versions
-    /// add the costs of evaluation and training, whereas later ones charge only the larger.
-    pub fn assume_sequential_composition(&mut self) {
-        self.limit_version(Version::OF_RELEASE_0_4);
-        self.older_software.composes_sequentially = true;
-    }
-
     /// Checks every limit that depends neither on the roster nor on its records.
     ///
     /// # Errors
@@ -270,16 +242,15 @@ impl WrittenJob {
     ) -> Result<(), SpecError> {
         let outline = self.to_checkable();
         validate(&outline)?;
-        // The manifest version decides this, and other defaults already need version 16.
         let freezes_tables = self.stated.refreshable == Some(false) && outline.has_two_parts();
         let problem = "cannot be turned off, because agencies may always refresh their tables: remove this setting";
-        require(!freezes_tables || self.edition() < Edition::Third, "data.refreshable", problem)
+        require(!freezes_tables, "data.refreshable", problem)
     }
 
     /// Returns the outline without the centring rounds, if their limits depend on defaults that it lacks.
     fn to_checkable(&self) -> JobSpec {
         let mut outline = self.outline();
-        outline.training.centring_rounds.take_if(|_| self.gets_defaults_of_version_14());
+        outline.training.centring_rounds.take_if(|_| self.has_omissions());
         outline
     }
 }
@@ -289,6 +260,6 @@ impl From<JobSpec> for WrittenJob {
     fn from(mut job: JobSpec) -> Self {
         // As in its file, a switch of `[data]` that is off is not stated.
         let stated = StatedSettings::take(&mut job, &|section, _| section != "data");
-        Self::new(job, stated)
+        Self::new(JobSpec { defaults: None, ..job }, stated, true)
     }
 }

@@ -84,7 +84,6 @@ impl StatedSettings {
         let switches = [
             ("row_account", self.row_account, job.data.row_account),
             ("secret_split", self.secret_split, job.data.secret_split),
-            ("refreshable", self.refreshable, job.data.refreshable),
             ("skip_missing_targets", self.skip_missing_targets, job.data.skip_missing_targets),
         ];
         let turned_off = switches.into_iter().filter(|(_, stated, _)| *stated == Some(false));

@@ -8,7 +8,7 @@ use tributary_job::fairness::{GateLine, GateResult, Metric, Verdict};
 use tributary_job::spec::printable;
 
 use super::Fairness;
-use crate::legacy;
+use crate::stored;
 
 /// One gate criterion as text. Group names are untrusted, so line breaks and terminal control characters are
 /// neutralised.
@@ -32,17 +32,17 @@ impl Fairness {
     pub(crate) fn verdict_sentence_in(&self, wording: Wording) -> &'static str {
         match self.verdict() {
             Some(Verdict::Pass) => {
-                wording.pick("The model passed the fairness gate", legacy::GATE_PASSED)
+                wording.pick("The model passed the fairness gate", stored::GATE_PASSED)
             }
             Some(Verdict::Fail) => {
-                wording.pick("The model failed the fairness gate", legacy::GATE_FAILED)
+                wording.pick("The model failed the fairness gate", stored::GATE_FAILED)
             }
             Some(Verdict::Inconclusive) => {
-                wording.pick("The fairness gate was inconclusive", legacy::GATE_INCONCLUSIVE)
+                wording.pick("The fairness gate was inconclusive", stored::GATE_INCONCLUSIVE)
             }
             None => wording.pick(
                 "The groups were never compared, because the job ended before its fairness round",
-                legacy::GATE_NOT_EVALUATED,
+                stored::GATE_NOT_EVALUATED,
             ),
         }
     }
@@ -61,7 +61,7 @@ impl Fairness {
                 label, whether or not it was evaluated. With enough attempts, a model can pass by \
                 chance."
             ),
-            legacy::earlier_jobs_warning(&jobs),
+            stored::earlier_jobs_warning(&jobs),
         ))
     }
 

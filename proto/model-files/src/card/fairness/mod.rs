@@ -16,7 +16,7 @@ use tributary_job::spec::printable;
 use tributary_job::{Job, ModelState, Wording};
 use tributary_render::{Text, escape_markdown};
 
-use crate::legacy;
+use crate::stored;
 
 pub use criteria::Line;
 
@@ -95,7 +95,7 @@ impl Fairness {
     /// Describes the waiver and earlier jobs. `is_released` is set for readers who already have the model.
     fn stated_notes(&self, is_released: bool, wording: Wording) -> impl Iterator<Item = Text> {
         let release_phrase = if is_released {
-            wording.pick("The model was released under a waiver", legacy::RELEASED_UNDER_WAIVER)
+            wording.pick("The model was released under a waiver", stored::RELEASED_UNDER_WAIVER)
         } else {
             "The model may be released under a waiver"
         };
@@ -128,7 +128,7 @@ impl Fairness {
         match self.waiver.as_ref().map(|waiver| waiver.describe(wording)) {
             Some(waiver) => wording.pick(
                 format!("The model was released under a waiver: {waiver}"),
-                legacy::waiver_mitigation(&waiver),
+                stored::waiver_mitigation(&waiver),
             ),
             None => format!("{}.", self.verdict_sentence_in(wording)),
         }
@@ -160,7 +160,7 @@ impl Waiver {
         let (operator, date, reason) = (&self.by, self.day(), &self.reason);
         printable(&wording.pick(
             format!("{operator} granted a waiver on {date}, because: {reason}"),
-            legacy::waiver(operator, date, reason),
+            stored::waiver(operator, date, reason),
         ))
     }
 }

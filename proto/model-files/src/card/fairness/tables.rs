@@ -9,7 +9,7 @@ use tributary_render::Table;
 use super::Fairness;
 use super::criteria::metric_label;
 use crate::card::metrics::format_with_margin;
-use crate::legacy;
+use crate::stored;
 
 /// Placeholder for a metric that is indistinguishable from noise.
 const UNKNOWN: &str = "-";
@@ -34,7 +34,7 @@ impl Fairness {
                     " A record is predicted positive if it has a probability of at least \
                     {threshold}."
                 ),
-                legacy::threshold_note(threshold),
+                stored::threshold_note(threshold),
             )
         });
         let threshold_note = threshold_note.unwrap_or_default();
@@ -48,7 +48,7 @@ impl Fairness {
                 simultaneously; those in the tables hold individually. The results do not apply \
                 to other groups, to individuals within a group or to other data."
             ),
-            legacy::groups_explanation(&threshold_note),
+            stored::groups_explanation(&threshold_note),
         ))
     }
 
@@ -102,7 +102,7 @@ fn build_group_table(figures: &GroupFigures, wording: Wording) -> Table {
     // If the job lists all groups, the catch-all group contains only noise.
     let is_shown = |group: &&GroupFigure| group.name != OTHER || !group.figures.is_empty();
     let headings = [figures.column.clone(), "records".to_owned()].into_iter().chain(names);
-    let title = wording.pick("Metrics by", legacy::METRICS_BY);
+    let title = wording.pick("Metrics by", stored::METRICS_BY);
     Table::new_numeric(format!("{title} {}", figures.column), headings)
         .rows(figures.groups.iter().filter(is_shown).map(row))
 }

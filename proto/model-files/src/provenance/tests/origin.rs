@@ -161,8 +161,12 @@ fn continued_model_inherits_its_predecessors_lineage() {
     let no_withdrawals = BTreeMap::new();
     let earlier =
         Lineage::from_rounds(&first, 1, &rounds, &[source], &no_withdrawals, None).unwrap();
-    let start =
-        Start { job: first.hash().to_string(), state_hash: "cd".repeat(32), stages: Vec::new() };
+    let start = Start {
+        job: first.hash().to_string(),
+        state_hash: "cd".repeat(32),
+        stages: Vec::new(),
+        statistics_version: None,
+    };
     let next = job(|manifest| manifest.start = Some(start));
     let lineage =
         Lineage::from_rounds(&next, 1, &rounds, &[], &no_withdrawals, Some(earlier.clone()))
@@ -238,7 +242,8 @@ fn totals_of_stages_are_recomputed_if_the_lineage_names_the_agencies() {
         };
         let first = stage(None);
         let (job, state_hash) = (first.hash().to_string(), "cd".repeat(32));
-        let second = stage(Some(Start { job, state_hash, stages: Vec::new() }));
+        let second =
+            stage(Some(Start { job, state_hash, stages: Vec::new(), statistics_version: None }));
         let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
         let lineage = |job: &Job, earlier| {
             Lineage::from_rounds(job, 1, &rounds, &[], &BTreeMap::new(), earlier).unwrap()
@@ -309,8 +314,12 @@ fn card_lists_each_withdrawal_date_once() {
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
     let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
     let earlier = Lineage::from_rounds(&first, 1, &rounds, &[], &withdrawals, None).unwrap();
-    let start =
-        Start { job: first.hash().to_string(), state_hash: "cd".repeat(32), stages: Vec::new() };
+    let start = Start {
+        job: first.hash().to_string(),
+        state_hash: "cd".repeat(32),
+        stages: Vec::new(),
+        statistics_version: None,
+    };
     let next = job(|manifest| manifest.start = Some(start));
     let lineage =
         Lineage::from_rounds(&next, 1, &rounds, &[], &withdrawals, Some(earlier)).unwrap();

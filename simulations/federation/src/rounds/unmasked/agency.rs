@@ -83,7 +83,7 @@ impl Agency {
     /// Returns the draws for the agency's vector in a committed attempt.
     pub fn take_draws(&mut self, operation: &OperationPlan) -> Draws {
         // The vector of an exact (noiseless) round does not consume a draw.
-        let is_exact = operation.release().is_none() && operation.version.repeats_exact_rounds();
+        let is_exact = operation.release().is_none();
         let round = if is_exact { self.next_draw } else { self.draw() };
         Draws { round, noise: self.noise_pool.take().map(|(_, draw)| draw) }
     }

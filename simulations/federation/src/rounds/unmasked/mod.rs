@@ -385,7 +385,7 @@ impl<'a> Federation<'a> {
     ) -> Result<(), SimulationError> {
         let names =
             |indices: &[usize]| indices.iter().map(|i| self.agencies[*i].name.clone()).collect();
-        let (round, version) = (self.state.completed, self.job.job().plan().main().version);
+        let round = self.state.completed;
         self.job_log.append_abort(&AbortEntry {
             round,
             attempt: self.attempts,
@@ -393,7 +393,7 @@ impl<'a> Federation<'a> {
             late: Vec::new(),
             gone: names(dropouts),
             reason: "too few agencies were left".to_owned(),
-            unpaid: (kind == AttemptKind::Empty || !upload_granted) && version.adapts_attempts(),
+            unpaid: kind == AttemptKind::Empty || !upload_granted,
         })?;
         self.attempt_policy.record_abort(kind, upload_granted);
         self.attempts += 1;

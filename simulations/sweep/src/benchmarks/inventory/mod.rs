@@ -91,18 +91,9 @@ pub fn run(
         built_in::load(&written, ("inventory", &data), files, (seeds, options.quick))?;
     let runner = Runner::new(&sweep, &written, trainer)?;
     let agencies = Agencies::new(&data, &job.outline(), &runner)?;
-    let training_files = job.agencies.iter().map(|agency| data.train(agency));
-    // The inputs of the cache keys that version 0.1.0 computed, so that results cached by that version are reused.
-    // `LegacyKeys` describes the three elements.
-    let legacy_keys = (
-        "tributary/inventory/v1",
-        " Federated",
-        [data.test()].into_iter().chain(training_files).collect(),
-    );
-    let (runs, failure) =
-        runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
-            agencies.train(sweep_cell, run, on_status)
-        })?;
+    let (runs, failure) = runner.run_by_seed(&cells, on_status, |sweep_cell, run, on_status| {
+        agencies.train(sweep_cell, run, on_status)
+    })?;
     let (rows, count) = (results::rows(&runs), job.agencies.len());
     let TableStatistics { rows: (train, test), positive, .. } = prepared;
     let table = format!(

@@ -2,7 +2,6 @@
 //! ask for.
 
 use std::fmt;
-use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
@@ -10,7 +9,6 @@ use clap::ValueEnum;
 use super::training::{Status, Training, as_researcher, shorten_limits};
 use crate::chaos::draw::ChaosRng;
 use crate::chaos::life::agency::{Edit, Stop};
-use crate::chaos::life::federation::install_aggregator;
 
 /// An event that can happen at any time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -51,10 +49,6 @@ impl fmt::Display for Event {
 }
 
 impl Event {
-    pub(super) fn changes_table(self) -> bool {
-        matches!(self, Self::LateSteward | Self::Refresh | Self::RefreshAndRestart)
-    }
-
     /// Makes the event happen.
     pub(super) fn perform(self, training: &mut Training, rng: &mut ChaosRng) -> Result<()> {
         let agencies = rng.shuffled(training.federation.agencies.keys().copied());
@@ -132,32 +126,6 @@ pub(super) fn approve_late(training: &mut Training, rng: &mut ChaosRng) -> Resul
         status.is_held() && status.waiting_for == [name]
     })?;
     training.late_steward = None;
-    Ok(())
-}
-
-/// Upgrades the daemons to `programs`, with a round after each, and the researcher at some point between them.
-pub(super) fn upgrade(training: &mut Training, programs: &Path, rng: &mut ChaosRng) -> Result<()> {
-    let parties = parties(training, rng);
-    let researcher = rng.below(parties.len() as u64) as usize;
-    // Slow the job, so that enough rounds remain for the other events.
-    training.events_left += 2 * parties.len() as u32;
-    for (position, party) in parties.into_iter().enumerate() {
-        training.events_left -= 1;
-        training.await_everyone()?;
-        let federation = &mut training.federation;
-        if position == researcher {
-            programs.clone_into(&mut federation.programs);
-        }
-        match party {
-            Party::Aggregator => {
-                install_aggregator(programs, &federation.work)?;
-                shorten_limits(federation)?;
-            }
-            Party::Agency(name) => federation.agency(name)?.program = programs.join("agency-node"),
-        }
-        restart(training, party, Stop::Clean)?;
-        as_researcher(&training.federation, &format!("job status {}", training.id))?;
-    }
     Ok(())
 }
 

@@ -52,10 +52,6 @@ pub struct JobsArgs {
     /// With --jobs, draw only these events.
     #[arg(long, value_enum, value_delimiter = ',', requires = "jobs")]
     events: Vec<Event>,
-    /// With --jobs, a folder with the programs of the previous release. The jobs with the seeds 1, 5, 9 and so on begin
-    /// with them, and their parties upgrade one at a time.
-    #[arg(long, value_name = "DIR", requires = "jobs")]
-    upgrade_from: Option<PathBuf>,
 }
 
 /// The contents of `summary.json`.
@@ -164,12 +160,10 @@ impl Run<'_> {
             (Purpose::TableModel, 5)
         };
         summary.agencies = needed + rng.below(2) as usize;
-        let old_programs = self.args.upgrade_from.as_deref().filter(|_| seed % 4 == 1);
-        let (programs, logs) =
-            (old_programs.unwrap_or(&self.programs), self.out.join(format!("logs/{seed}")));
-        let federation = Federation::found(programs, work, &logs, purpose, summary.agencies, rng)?;
-        let is_current = old_programs.is_none();
-        let mut training = Training::submit(federation, purpose, self.repository, is_current, rng)?;
+        let logs = self.out.join(format!("logs/{seed}"));
+        let federation =
+            Federation::found(&self.programs, work, &logs, purpose, summary.agencies, rng)?;
+        let mut training = Training::submit(federation, purpose, self.repository, rng)?;
         let mut record = |training: &mut Training, name: &str| -> Result<()> {
             let status = training.status()?;
             if !status.is_done() {
@@ -183,24 +177,13 @@ impl Run<'_> {
         };
 
         training.events_left = DRAWN_EVENTS as u32;
-        if is_current && rng.below(2) == 0 {
+        if rng.below(2) == 0 {
             events::approve_late(&mut training, rng)?;
             record(&mut training, "late-first-approval")?;
         }
         training.begin(rng)?;
-        if !is_current {
-            events::upgrade(&mut training, &self.programs, rng).context("during the upgrade")?;
-            record(&mut training, "upgrade")?;
-        }
         let kinds =
             if self.args.events.is_empty() { Event::value_variants() } else { &self.args.events };
-        // A job of an earlier release is held for good if a table changes.
-        let kinds: Vec<Event> =
-            kinds.iter().copied().filter(|kind| is_current || !kind.changes_table()).collect();
-        ensure!(
-            !kinds.is_empty(),
-            "a job that begins with an upgrade needs --events that change no table"
-        );
         for left in (1..=DRAWN_EVENTS).rev() {
             training.events_left = left as u32;
             if left == 1 {

@@ -18,9 +18,8 @@ use crate::chaos::life::federation::Federation;
 /// The job's epsilon.
 pub(super) const EPSILON: f64 = 2.0;
 
-/// The number of training rounds, and the additional ones of a job that begins with an upgrade.
+/// The number of training rounds.
 const ROUNDS: u32 = 30;
-const UPGRADE_ROUNDS: u32 = 20;
 
 /// The refusal codes on which an agency's staff act.
 const NOT_APPROVED: &str = "not-approved";
@@ -119,20 +118,16 @@ impl Status {
 }
 
 impl Training {
-    /// Backs up the nodes, and drafts and submits the job, often within a study. The limits are shortened only if the programs are current,
-    /// because they end a job in earlier releases.
+    /// Backs up the nodes, and drafts and submits the job, often within a study.
     pub(super) fn submit(
         mut federation: Federation,
         purpose: Purpose,
         repository: &Path,
-        is_current: bool,
         rng: &mut ChaosRng,
     ) -> Result<Self> {
-        if is_current {
-            shorten_limits(&federation)?;
-            federation.restart_aggregator(Stop::Clean)?;
-        }
-        let has_study = is_current && rng.below(2) == 0;
+        shorten_limits(&federation)?;
+        federation.restart_aggregator(Stop::Clean)?;
+        let has_study = rng.below(2) == 0;
         for (position, agency) in
             rng.shuffled(federation.agencies.values_mut()).into_iter().enumerate()
         {
@@ -144,9 +139,8 @@ impl Training {
             write_base(repository, &federation)?;
         }
         let model = if is_language { LANGUAGE_MODEL } else { TABLE_MODEL };
-        let rounds = if is_current { ROUNDS } else { ROUNDS + UPGRADE_ROUNDS };
         let draft =
-            format!("job new {DATASET} {model} --epsilon {EPSILON} --set training.rounds={rounds}");
+            format!("job new {DATASET} {model} --epsilon {EPSILON} --set training.rounds={ROUNDS}");
         files::write(&work.join("job.toml"), as_researcher(&federation, &draft)?)?;
         if is_language {
             simulate(&federation, "resolve job.toml --out pinned.toml")?;

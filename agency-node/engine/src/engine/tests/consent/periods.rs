@@ -48,12 +48,11 @@ fn open(federation: &mut Federation, opened: &str, readings: &Readings) {
 }
 
 #[test]
-fn periods_are_fixed_at_acceptance_also_for_released_manifests() {
+fn periods_are_fixed_at_acceptance() {
     let exact = job_without_noise();
-    for (job, version) in [(JOB, 16), (JOB, 15), (QUERY_JOB, 15), (exact.as_str(), 15)] {
+    for job in [JOB, QUERY_JOB, exact.as_str()] {
         let (mut federation, readings) = (Federation::new(job), Readings::default());
-        federation.change(|manifest| manifest.version = version);
-        let signed = periods(if version == 16 { "2024" } else { "" });
+        let signed = periods("2024");
         open(&mut federation, "2024", &readings);
         assert_eq!(offer(&mut federation, 0).periods(), signed);
 

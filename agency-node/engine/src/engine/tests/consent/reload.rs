@@ -180,19 +180,16 @@ fn database_is_reread_on_schedule_and_the_frames_do_not_depend_on_its_rows() {
 }
 
 #[test]
-fn job_that_needs_an_unchanged_table_has_no_scheduled_reread() {
-    for (version, loads) in [(15, 1), (16, 2)] {
-        let (job, tables) = (format!("{JOB}\n[evaluation]\n"), vec![TABLE.to_owned(); 5]);
-        let mut federation = Federation::with_manifest_version(&job, tables, version).accepted();
-        let database = restart_on_database(&mut federation, Some(TABLE));
-        reconsider_at(&mut federation, "00:00:00");
-        reconsider_at(&mut federation, "09:00:00");
-        assert_eq!(database.loads.lock().unwrap().len(), loads, "{version}");
-        // Nor does it read the database again because its settings were saved unchanged.
-        federation.sources[0].lock().unwrap().stamp = 1;
-        reconsider_at(&mut federation, "09:00:01");
-        assert_eq!(database.loads.lock().unwrap().len(), 2 * loads - 1, "{version}");
-    }
+fn job_with_held_out_records_rereads_its_database() {
+    let mut federation = Federation::new(&format!("{JOB}\n[evaluation]\n")).accepted();
+    let database = restart_on_database(&mut federation, Some(TABLE));
+    reconsider_at(&mut federation, "00:00:00");
+    reconsider_at(&mut federation, "09:00:00");
+    assert_eq!(database.loads.lock().unwrap().len(), 2);
+    // It also reads the database again when its settings are saved.
+    federation.sources[0].lock().unwrap().stamp = 1;
+    reconsider_at(&mut federation, "09:00:01");
+    assert_eq!(database.loads.lock().unwrap().len(), 3);
 }
 
 #[test]

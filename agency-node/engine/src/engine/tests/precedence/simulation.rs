@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use tributary_coordinator::precedence::{Claim, find_deadlock, rank};
+use tributary_coordinator::precedence::{Claim, rank};
 use tributary_coordinator::{
     Bridge, Coordinator, Effect, Event, Now, Setup, Snapshot, Timeouts, bridge,
 };
@@ -18,6 +18,7 @@ use tributary_wire::session::{Hello, JobEnd, JobOutcome};
 
 use super::*;
 use crate::consent::{Approval, Consent, Decision};
+use crate::fixtures::runnable;
 use crate::policy::Approval as Rules;
 
 const AGENCIES: usize = 5;
@@ -35,8 +36,6 @@ const TIMEOUTS: Timeouts =
 enum Outcome {
     /// The job certified a round, after which it is cancelled to save time.
     Advanced,
-    /// The aggregator ended the job to break a deadlock.
-    EndedByDeadlock,
     Ended(EndReason),
 }
 
@@ -49,8 +48,6 @@ struct SimulatedJob {
 }
 
 struct Agency {
-    /// Whether the node ignores the jobs' precedence ranks, as nodes of earlier software versions do.
-    ignores_ranks: bool,
     policy: Policy,
     consent: Consent,
     hello: Option<Hello>,
@@ -85,8 +82,7 @@ impl SharedFixtures {
 }
 
 impl Simulation {
-    /// Creates a simulation in which, on average, `old_nodes` of the five nodes ignore ranks.
-    fn new(shared: &SharedFixtures, seed: u64, old_nodes: usize) -> Self {
+    fn new(shared: &SharedFixtures, seed: u64) -> Self {
         let approvals = (0..AGENCIES).flat_map(|agency| (0..JOBS).map(move |job| (agency, job)));
         let mut simulation = Self {
             federation: Federation::new(JOB),
@@ -97,11 +93,9 @@ impl Simulation {
             rng_state: seed,
         };
         for agency in 0..AGENCIES {
-            let ignores_ranks = simulation.random_below(AGENCIES) < old_nodes;
             // The aggregator offers a node no more jobs than the node has slots (`max_training_jobs`), unless the
-            // node's policy has changed since its hello. Only nodes that respect ranks may get fewer slots than jobs in
-            // this simulation.
-            let slots = if ignores_ranks { JOBS } else { 1 + simulation.random_below(JOBS) };
+            // node's policy has changed since its hello.
+            let slots = 1 + simulation.random_below(JOBS);
             let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
             let approval = Rules { stewards, ..Rules::default() };
             let policy = Policy { max_training_jobs: slots as u32, approval, ..policy() };
@@ -112,18 +106,12 @@ impl Simulation {
             let stewards = [("jane".to_owned(), identity(50).verifying_key())].into();
             let consent = Consent { stewards, ..Consent::default() };
             let (hello, to_node, from_node) = Default::default();
-            simulation.agencies.push(Agency {
-                ignores_ranks,
-                policy,
-                consent,
-                hello,
-                to_node,
-                from_node,
-            });
+            simulation.agencies.push(Agency { policy, consent, hello, to_node, from_node });
         }
         for (index, job) in shared.jobs.iter().enumerate() {
             let (coordinator, effects) =
-                Coordinator::begin(job.clone(), None, simulation.setup(), simulation.now).unwrap();
+                Coordinator::begin(runnable(job), None, simulation.setup(), simulation.now)
+                    .unwrap();
             let bridge = Bridge::new(job, &simulation.federation.aggregator);
             simulation.jobs.push(SimulatedJob {
                 coordinator,
@@ -187,8 +175,7 @@ impl Simulation {
     /// agency.
     fn offer(&mut self, job: usize, agency: usize) {
         let SimulatedJob { coordinator, bridge, .. } = &mut self.jobs[job];
-        let ignores_ranks = self.agencies[agency].ignores_ranks;
-        bridge.set_rank(coordinator.offer_rank(rank(0, job as i64)).filter(|_| !ignores_ranks));
+        bridge.set_rank(coordinator.offer_rank(rank(0, job as i64)));
         let resume = bridge.resume(self.agencies[agency].hello.as_ref().unwrap());
         self.handle(job, Event::Connected(NodeIndex(agency as u16), resume));
     }
@@ -220,7 +207,7 @@ impl Simulation {
     fn restart_aggregator(&mut self) {
         for job in self.open_jobs() {
             let SimulatedJob { coordinator, snapshot, .. } = &self.jobs[job];
-            let (planned, snapshot) = (coordinator.job().clone(), snapshot.as_ref().unwrap());
+            let (planned, snapshot) = (runnable(coordinator.job()), snapshot.as_ref().unwrap());
             let restored =
                 Coordinator::restore(planned, None, self.setup(), self.now, snapshot, None);
             self.jobs[job].coordinator = restored.unwrap();
@@ -271,7 +258,7 @@ impl Simulation {
         }
     }
 
-    /// Returns the input for deadlock detection: each job's rank, its agencies and which of them are busy.
+    /// Returns each job's rank, its agencies and which of them are busy.
     fn claims(&self, jobs: &[usize]) -> Vec<Claim> {
         jobs.iter().map(|job| self.jobs[*job].coordinator.claim(rank(0, *job as i64))).collect()
     }
@@ -284,9 +271,8 @@ impl Simulation {
         }
     }
 
-    /// Runs the simulation and returns each job's outcome, which is `None` for a deadlocked job. If `breaks_deadlocks`
-    /// is set, the aggregator ends the younger job of each deadlock that it detects.
-    fn run(mut self, breaks_deadlocks: bool) -> Vec<Option<Outcome>> {
+    /// Runs the simulation and returns each job's outcome, which is `None` for a deadlocked job.
+    fn run(mut self) -> Vec<Option<Outcome>> {
         for _ in 0..RANDOM_EVENTS {
             let agency = self.random_below(AGENCIES);
             match self.random_below(100) {
@@ -312,11 +298,6 @@ impl Simulation {
             (0..JOBS).for_each(|job| self.handle(job, Event::Tick));
             self.repeat_offers_to_busy_agencies();
             self.deliver_all();
-            let open = self.open_jobs();
-            if let Some(deadlock) = find_deadlock(&self.claims(&open)).filter(|_| breaks_deadlocks)
-            {
-                self.end(open[deadlock.younger], Outcome::EndedByDeadlock);
-            }
         }
         for agency in 0..AGENCIES {
             // Replaying checks every reservation and charge against the limit.
@@ -335,12 +316,10 @@ fn seeds() -> std::ops::Range<u64> {
     0..std::env::var("TRIBUTARY_TEST_SEEDS").map_or(8, |count| count.parse().unwrap())
 }
 
-/// Asserts that at least one job advanced, and that each job that did not was refused because the budget was spent or,
-/// if `allows_deadlock_breaking` is set, was ended to break a deadlock.
-fn expect_progress(seed: u64, outcomes: &[Option<Outcome>], allows_deadlock_breaking: bool) {
+/// Asserts that at least one job advanced, and that each job that did not was refused because the budget was spent.
+fn expect_progress(seed: u64, outcomes: &[Option<Outcome>]) {
     let is_expected = |outcome: &Option<Outcome>| match outcome {
         Some(Outcome::Advanced) => true,
-        Some(Outcome::EndedByDeadlock) => allows_deadlock_breaking,
         Some(Outcome::Ended(EndReason::Refused(refusal))) => {
             refusal.reason.code == Some(RefusalCode::BudgetSpent)
         }
@@ -354,20 +333,6 @@ fn expect_progress(seed: u64, outcomes: &[Option<Outcome>], allows_deadlock_brea
 fn some_job_always_advances_and_none_is_ended_for_another() {
     let shared = SharedFixtures::new();
     for seed in seeds() {
-        expect_progress(seed, &Simulation::new(&shared, seed, 0).run(false), false);
+        expect_progress(seed, &Simulation::new(&shared, seed).run());
     }
-}
-
-#[test]
-fn with_nodes_of_earlier_releases_the_aggregator_breaks_the_deadlock() {
-    let shared = SharedFixtures::new();
-    for seed in seeds() {
-        let old_nodes = if seed % 2 == 0 { AGENCIES } else { 2 };
-        expect_progress(seed, &Simulation::new(&shared, seed, old_nodes).run(true), true);
-    }
-    let is_stuck = |seed| Simulation::new(&shared, seed, AGENCIES).run(false).contains(&None);
-    assert!(
-        (0..8).any(is_stuck),
-        "without preemption or deadlock breaking, the simulation must reach a deadlock"
-    );
 }

@@ -51,7 +51,7 @@ pub async fn list(Extension(desk_request): RequestContext) -> PageResult {
             },
         ];
         if let Some(mut release) = held.listed.clone() {
-            // An older aggregator's list does not name the records.
+            // A list that an earlier release has stored does not name the records.
             if let Some(records) = card.and_then(|card| card.describe_measured_records()) {
                 release.measured_on = records;
             }

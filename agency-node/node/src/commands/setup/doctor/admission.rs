@@ -3,7 +3,7 @@
 
 use tributary_catalogue::DatasetCard;
 use tributary_daemon::doctor::{Outcome, Report};
-use tributary_job::Job;
+use tributary_job::{Job, RunnableJob};
 use tributary_wire::session::RefusalCode;
 
 use super::NodeDiagnostics;
@@ -76,7 +76,7 @@ impl NodeDiagnostics<'_> {
                 pinned,
                 aggregator_key: &self.config.aggregator_key,
             };
-            let decide = |job: &anyhow::Result<Job>| match job {
+            let decide = |job: &anyhow::Result<RunnableJob>| match job {
                 Ok(job) => engine.try_admission(&now, job),
                 Err(error) => TrialOutcome::Refused(RefusalCode::BadManifest, format!("{error:#}")),
             };

@@ -5,11 +5,11 @@
 use anyhow::Context;
 use toml::{Table, Value};
 use tributary_catalogue::{DatasetCard, Purpose};
-use tributary_job::analyses::Methods;
+use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::period::Period;
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::{DEFAULT_DELTA, DEFAULT_JOB_EPSILON, DEFAULT_QUERY_NOISE};
-use tributary_job::{Job, JobSpec, Manifest, RosterEntry, Version, WrittenJob};
+use tributary_job::{Job, JobSpec, Manifest, RosterEntry, RunnableJob, WrittenJob};
 use tributary_secagg::{Identity, VerifyingKey, hash};
 
 use crate::budget_ledger::ProtectedUnit;
@@ -42,7 +42,7 @@ pub(super) fn placeholder(number: usize) -> anyhow::Result<(String, VerifyingKey
 
 impl DefaultRequests<'_> {
     /// Returns `SELECT COUNT(*)` with the default noise.
-    pub(super) fn query(&self) -> anyhow::Result<Job> {
+    pub(super) fn query(&self) -> anyhow::Result<RunnableJob> {
         let mut query = serde_json::json!({
             "columns": {}, "tables": [{"rows": true}], "noise_multiplier": DEFAULT_QUERY_NOISE,
             "answer": {"columns": [{"name": "COUNT(*)", "formula": {"rows": {"table": 0}}}]},
@@ -50,7 +50,7 @@ impl DefaultRequests<'_> {
         if let Some((fields, column)) = query.as_object_mut().zip(self.person()) {
             fields.insert("person".to_owned(), serde_json::json!({"column": column, "records": 1}));
         }
-        let query = QuerySpec { methods: Methods::Version14, ..serde_json::from_value(query)? };
+        let query = serde_json::from_value::<QuerySpec>(query)?.with_current_methods();
         self.offered(JobSpec::from_query(query, self.dataset, &self.names(), DEFAULT_DELTA)?.into())
     }
 
@@ -70,7 +70,7 @@ impl DefaultRequests<'_> {
     }
 
     /// Returns the kind of training job that the dataset is for.
-    pub(super) fn training_job(&self) -> anyhow::Result<Job> {
+    pub(super) fn training_job(&self) -> anyhow::Result<RunnableJob> {
         let mut file = match self.purpose() {
             Purpose::Table => self.trees()?,
             Purpose::Texts => self.tuning()?,
@@ -171,7 +171,7 @@ impl DefaultRequests<'_> {
         self.agencies.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    fn offered(&self, mut spec: WrittenJob) -> anyhow::Result<Job> {
+    fn offered(&self, mut spec: WrittenJob) -> anyhow::Result<RunnableJob> {
         if let Some(period) = self.period {
             spec = spec.in_periods(&[period])?;
         }
@@ -185,22 +185,21 @@ impl DefaultRequests<'_> {
         let unreviewed = policy.approval.unreviewed_colluders(self.pinned);
         spec.secure_aggregation.tolerate(unreviewed, agencies);
         let declared = vec![self.declared_records; self.agencies.len()];
-        let mut spec = spec.resolve(&declared);
-        let version = Version::newest_for(&spec, &declared, false);
-        spec.secure_aggregation = spec.secure_aggregation.for_version(version);
+        let spec = spec.resolve(&declared);
         let entry = |(agency, key): &(String, VerifyingKey)| RosterEntry {
             agency: agency.clone(),
             signing_key: key.to_string(),
             declared_records: self.declared_records,
         };
-        Ok(Job::new(Manifest {
-            version: version.number(),
+        let job = Job::new(Manifest {
+            version: MANIFEST_VERSION,
             spec,
             roster: self.agencies.iter().map(entry).collect(),
             aggregator_key: self.aggregator_key.to_owned(),
             nonce: "doctor".to_owned(),
             start: None,
-        })?)
+        })?;
+        Ok(RunnableJob::new(job)?)
     }
 }
 

@@ -2,9 +2,9 @@
 //! are the agency's choice.
 
 use tributary_daemon::doctor::Report;
+use tributary_engine::policy::ROSTER_CORRUPT_FRACTION;
 
 use super::NodeDiagnostics;
-use crate::commands::policy::preset::{MIN_MANIFEST_VERSION, ROSTER_CORRUPT_FRACTION};
 use crate::consent::Consent;
 use crate::policy::Approval;
 
@@ -13,10 +13,7 @@ impl NodeDiagnostics<'_> {
         let Some(policy) = self.policy else { return };
         let fix = self.command("policy tighten");
         if policy.approval.roster_corrupt_fraction < ROSTER_CORRUPT_FRACTION {
-            let preset = Approval {
-                roster_corrupt_fraction: ROSTER_CORRUPT_FRACTION,
-                ..Approval::default()
-            };
+            let preset = Approval::default();
             let peers = consent.peers.len();
             let accepted = policy.approval.unreviewed_colluders(peers).max(policy.min_colluders);
             let message = format!(
@@ -29,16 +26,6 @@ impl NodeDiagnostics<'_> {
             if accepted < preset.unreviewed_colluders(peers).max(2) {
                 report.note("colluders", message).with_fix(&fix);
             }
-        }
-        if policy.min_manifest_version < MIN_MANIFEST_VERSION {
-            let message = format!(
-                "the policy is weaker than the presets: the aggregator can choose manifest versions from {} on, and \
-                 older versions give weaker guarantees",
-                policy.min_manifest_version
-            );
-            report.note("manifest-version", message).with_fix(format!(
-                "when all parties have release 0.5.0 or later, set min_manifest_version = {MIN_MANIFEST_VERSION} in the policy"
-            ));
         }
         if !policy.require_sandbox && !policy.model_families.is_empty() {
             let message = "the policy is weaker than the presets: it lets a trainer program run without its sandbox";

@@ -145,7 +145,6 @@ fn impossible_options_are_refused_before_any_round() {
             error(|setup| setup.model.cox.entry = Some(Quantity::from_column("t"))),
             "both the entry and the exit",
         ),
-        (error(|setup| setup.context.methods = Methods::Version13), "release 0.5.0 or later"),
         (error(|setup| setup.model.cox.strata[0].levels.clear()), "must be categorical"),
         (error(|setup| *setup = Setup::new(201, false, false)), "at most 200 strata"),
     ] {

@@ -5,15 +5,13 @@
 //! noise multiplier z spends 1 / z^2 of it (Dong, Roth and Su 2022, "Gaussian differential privacy", corollary 3.3).
 //! Each kind of round gets a share of that budget for all of its attempts, and the plan gives training the rest.
 //!
-//! The results are ordinary settings in the manifest, so agencies do not repeat this computation and need no newer
-//! software.
+//! The results are ordinary settings in the manifest, so agencies do not repeat this computation.
 
 use tributary_dp::account::AccountTerms;
 
 use super::{JobSpec, WrittenJob};
 use crate::spec::fairness::ATTRIBUTION_NOISE_FACTOR;
 use crate::spec::schedule::Schedule;
-use crate::spec::version::has_holdout_split;
 use crate::version::Version;
 
 /// Share of the privacy budget for feature means and variances. Withholding this share from training raises the
@@ -77,15 +75,10 @@ pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
         open.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
     }
     let rest = HeldOutRounds { fairness: open.fairness && !has_attribution, ..open };
-    let budget_per_kind = if has_holdout_split(job) && !written.older_software.composes_sequentially
-    {
-        // From edition 2 on, stating the noise of one kind of round does not enlarge the other's share.
+    let budget_per_kind = if job.has_holdout_split() {
+        // Stating the noise of one kind of round does not enlarge the other's share.
         let fairness = job.fairness.is_some() && !has_attribution;
-        let usual = if written.is_independent() {
-            HeldOutRounds { evaluation: true, fairness }
-        } else {
-            rest
-        };
+        let usual = HeldOutRounds { evaluation: true, fairness };
         rest.held_out_budget(job, budget).min(usual.held_out_budget(job, budget))
     } else {
         COMPETING_SHARE * budget
@@ -123,9 +116,7 @@ impl HeldOutRounds {
         }
         // If explicit settings leave little or nothing of `HELD_OUT_SHARE`, use half of the unspent budget instead.
         let half = (budget - spent) / 2.0;
-        let remaining = if job
-            .charges_parts_separately(Version::minimum_for(job).max(Version::OF_RELEASE_0_3))
-        {
+        let remaining = if job.charges_parts_separately(Version::NEWEST) {
             (HELD_OUT_SHARE * budget - spent).max(half)
         } else {
             (KEYLESS_SHARE * budget).min(half)

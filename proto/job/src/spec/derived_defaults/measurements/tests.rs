@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::plan::tests::JOB;
-use crate::{Operation, Plan, Version};
+use crate::{Operation, Plan};
 
 const EVALUATION: &str = "[evaluation]\n";
 const EVALUATION_EVERY_ROUND: &str = "[evaluation]\nevery = 1\n";
@@ -165,26 +165,6 @@ fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
         let job = job.resolve(&[1000; 5]);
         assert_eq!(job.privacy.statistics_noise_multiplier, 20.0);
         assert_eq!(job.evaluation.unwrap().noise_multiplier, 10.0);
-    }
-}
-
-#[test]
-fn evaluations_leave_most_of_the_budget_to_training_under_older_manifest_versions() {
-    let mut job = written(0.5, EVALUATION_EVERY_ROUND);
-    job.assume_sequential_composition();
-    let job = job.resolve(&[1000; 5]);
-    let share = budget_share(&job, &[Operation::Evaluation]);
-    // The share is at most `COMPETING_SHARE` (0.1).
-    assert!((0.098..=0.1).contains(&share), "{share}");
-    for version in [Version::FRESH, Version::WITH_LOSS_ACCOUNTANT] {
-        let training = |job| {
-            noise(
-                &Plan::derive(job, &[1000; 5], version, false, [0; 32]).unwrap(),
-                Operation::Training,
-            )
-        };
-        let unevaluated = self::job(0.5, "");
-        assert!(training(&job) < 1.1 * training(&unevaluated), "{version:?}");
     }
 }
 
