@@ -131,7 +131,7 @@ impl Store {
         hash: &[u8; 32],
         card: &SignedCard,
     ) -> Result<bool, StoreError> {
-        let update = "UPDATE offer SET card = $1, signature = $2, plain_signature = NULL \
+        let update = "UPDATE offer SET card = $1, signature = $2 \
                       WHERE agency = $3 AND dataset = $4 AND hash = $5 AND card IS NULL";
         let result = query(update)
             .bind(&card.text)

@@ -304,6 +304,9 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
         mixed.wait_for_release(NEW, agency);
     }
     assert!(mixed.budget(NEW, "a").0 >= spent, "the charges stay");
+    for command in ["job list --data-dir central", "node budget show --data-dir a"] {
+        mixed.run(OLD, command).refused(&["newer"]);
+    }
     mixed.wait_for_cards();
 
     let before = mixed.evidence(&interrupted, OLD_MANIFEST);

@@ -124,27 +124,6 @@ mod tests {
         Dataset::read_csv(text.as_bytes(), &spec).unwrap()
     }
 
-    #[test]
-    fn the_same_records_in_another_order_have_the_same_hash() {
-        let spec = DataSpec::new(
-            LabelSpec::binary("y", "1", "0"),
-            vec![FeatureSpec::numeric("a", 0.0, 9.0, Transform::Identity)],
-        );
-        let hash = |rows: &str| {
-            let data = Dataset::read_csv(format!("b,a,y\n{rows}").as_bytes(), &spec).unwrap();
-            data.split_keys_hash()
-        };
-        let first = hash("0,1,0\n0,1,0\n0,2,1\n");
-        assert_eq!(
-            hash("0,2,1\n7,1,0\n0,1,0\n"),
-            first,
-            "neither the row order nor an unused column may affect the hash"
-        );
-        for other in ["0,1,0\n0,2,1\n", "0,1,0\n0,1,0\n0,3,1\n", "0,1,0\n0,2,1\n0,2,1\n"] {
-            assert_ne!(hash(other), first, "{other}");
-        }
-    }
-
     /// The split must stay stable for nodes that have already trained, so the hashed bytes must match those of earlier
     /// software versions.
     #[test]

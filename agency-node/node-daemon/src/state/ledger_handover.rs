@@ -264,21 +264,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn command_right_after_another_requests_a_pause_and_not_the_directory() {
+    async fn command_right_after_another_borrows_the_ledger_and_not_the_directory() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         let mut daemon = DirLock::take(dir, "serve").unwrap();
         daemon.lend_ledger();
-        let lending = async {
-            // Let the command check the lock first.
-            tokio::task::yield_now().await;
-            assert!(daemon.reclaim_ledger(dir).unwrap());
-            requested(dir).await;
-            assert!(is_pause_requested(dir));
-            daemon.lend_ledger();
-        };
-        let (ledger_lock, ()) = tokio::join!(lock_ledger(dir, "dataset add"), lending);
-        ledger_lock.unwrap();
+        let ledger_lock = lock_ledger(dir, "dataset add").await.unwrap();
+        assert!(!is_requested(dir) && !daemon.reclaim_ledger(dir).unwrap());
+        assert!(is_daemon(&crate::state::lock::held_by(dir).unwrap().unwrap()));
+        drop(ledger_lock);
+        assert!(daemon.reclaim_ledger(dir).unwrap());
     }
 
     #[tokio::test]

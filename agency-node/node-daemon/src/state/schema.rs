@@ -40,4 +40,5 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (250, "evaluation sum", include_str!("../../migrations/0250_evaluation_sum.sql")),
     (260, "first months", include_str!("../../migrations/0260_first_months.sql")),
     (270, "state files", include_str!("../../migrations/0270_state_files.sql")),
+    (280, "changing tables", include_str!("../../migrations/0280_changing_tables.sql")),
 ];

@@ -10,7 +10,7 @@ name = "toy"
 description = "Who comes back?"
 agencies = ["a", "b", "c"]
 dataset = "d"
-model = { family = "trees", depth = 3, trees_per_round = 4 }
+model = { method = "random", family = "trees", depth = 3, trees_per_round = 4 }
 training = { rounds = 6 }
 privacy = { mode = "record", noise_multiplier = 3.0, delta = 1e-6 }
 
@@ -152,8 +152,10 @@ fn a_round_sums_the_contrasts_of_all_gradients() {
 
 #[test]
 fn greedy_round_computes_histograms_and_leaf_sums_for_any_thread_count() {
-    let (job, trainer, parameters) =
-        train_four_rounds(&without_noise(JOB).replace(", trees_per_round = 4", ""), 300);
+    let (job, trainer, parameters) = train_four_rounds(
+        &without_noise(JOB).replace("random", "greedy").replace(", trees_per_round = 4", ""),
+        300,
+    );
     let (inputs, labels) = rows(9000);
     let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
@@ -345,7 +347,7 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
 
 #[test]
 fn a_widened_clip_does_not_change_the_sensitivity() {
-    let text = regression_job().replace("depth = 3", "method = \"centred\", depth = 3");
+    let text = regression_job().replace("random", "centred");
     let (job, mut trainer, mut parameters) = train_four_rounds(&text, 300);
     let clip = job.plan().main().clip_norm();
     let tuning = job.plan().full_layout().tensors().iter().find(|t| t.name == "tuning").unwrap();

@@ -172,7 +172,7 @@ async fn recall(target: &TargetArgs, model: String, reason: String) -> anyhow::R
         }
     }
     println!(
-        "Holders are notified. Exported copies cannot be taken back: \
+        "Holders are notified, except nodes of release 0.6.0 or earlier. Exported copies cannot be taken back: \
          `tributary model lineage {model}` lists who received one."
     );
     Ok(())

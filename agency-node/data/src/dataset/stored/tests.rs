@@ -120,7 +120,7 @@ fn a_store_changes_neither_the_inputs_nor_the_split() {
         let (stored, plain) = (load().unwrap().0, records.load(&spec, &assets).unwrap().0);
         assert!(stored.len() >= 21 && stored.arrays[0].stored.is_some());
         assert_eq!(all_inputs(&stored), all_inputs(&plain));
-        assert_eq!(stored.split_keys_hash(), plain.split_keys_hash());
+        assert!((0..21).all(|row| stored.is_held_out(row, 0.5) == plain.is_held_out(row, 0.5)));
         is_cancelled.store(true, Ordering::Relaxed);
         assert!(load().is_err());
     }

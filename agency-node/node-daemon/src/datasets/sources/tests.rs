@@ -34,8 +34,10 @@ fn malformed_cells_do_not_prevent_reading_a_dataset() {
         let grid = job.plan().main().release().unwrap().grid().unwrap();
         let sums =
             (source.compute_sums)(job.spec().query.as_ref().unwrap(), hidden, grid, &mut rng, None);
-        // Each group has three sums. The first is its row count, in units of grid steps.
-        sums.map(|sums| sums.iter().step_by(3).map(|sum| sum / grid.steps()).collect::<Vec<_>>())
+        // Each of the four groups has three sums. The first is its row count, in units of grid steps. The row account follows.
+        sums.map(|sums| {
+            sums[..12].iter().step_by(3).map(|sum| sum / grid.steps()).collect::<Vec<_>>()
+        })
     };
     // The row counts are for y = 0, y = 1, an unlisted value of y, and a missing y. The table's last row has too
     // few cells and is skipped.
@@ -60,8 +62,14 @@ async fn the_held_out_split_is_keyed_with_the_databases_salt() {
         manifest.spec.data.secret_split = true;
     });
     let job = preparation(federation.job);
-    let split =
-        |salt: &[u8]| (dir.sources().open(&rows, salt)["d"].load)(&job).unwrap().split_keys_hash();
+    let split = |salt: &[u8]| {
+        let data = (dir.sources().open(&rows, salt)["d"].load)(&job).unwrap();
+        // Many shares tell the splits apart even in a small table.
+        let shares = (1..100).map(|percent| f64::from(percent) / 100.0);
+        let sides =
+            |share| (0..data.len() as u32).map(|row| data.is_held_out(row, share)).collect();
+        shares.map(sides).collect::<Vec<Vec<bool>>>()
+    };
     assert_eq!(split(&salt), split(&salt));
     assert_ne!(split(&salt), split(&[]));
     let origin = |salt: &[u8]| (dir.sources().open(&rows, salt)["d"].split_origin)("id");

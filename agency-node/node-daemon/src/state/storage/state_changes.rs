@@ -1,7 +1,7 @@
 //! Applies the engine's state changes to the database, within the caller's transaction.
 //!
 //! In the `job` table, `own` is the client state (what the agency keeps privately between rounds), `start` the initial
-//! model state of a job that continues another job, and `epoch` the key-epoch secret. The column `held_out` is unused.
+//! model state of a job that continues another job, and `epoch` the key-epoch secret.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;

@@ -488,8 +488,9 @@ mod tests {
             (job.spec().query.as_ref().unwrap(), SecretRng::danger_deterministic([1; 32]));
         let sums =
             (sources["d"].compute_sums)(query, &[], grid, &mut rng, filter.as_ref()).unwrap();
+        // Each of the four groups has three sums, which the row account follows.
         assert_eq!(
-            Vec::from_iter(sums.iter().step_by(3).map(|sum| sum / grid.steps())),
+            Vec::from_iter(sums[..12].iter().step_by(3).map(|sum| sum / grid.steps())),
             [1, 0, 0, 0]
         );
 

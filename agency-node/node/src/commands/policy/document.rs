@@ -304,16 +304,18 @@ mod tests {
 
     #[test]
     fn tightening_sets_both_rules_whatever_the_layout() {
-        let rules =
-            EXAMPLE.split("\n[approval]").next().unwrap().replace("require_sandbox = true", "");
+        let rules = EXAMPLE
+            .split("\n[approval]")
+            .next()
+            .unwrap()
+            .replace("sandbox = true", "sandbox = false");
         for text in [
             EXAMPLE
                 .replace("sandbox = true", "sandbox = false")
                 .replace("fraction = 0.2", "fraction = 0.1"),
-            rules.clone(),
-            format!("{rules}\n[approval]\nrequired = false\n"),
-            format!("{rules}\napproval = {{ required = false }}\n"),
-            format!("{rules}\napproval.required = false\n"),
+            format!("{rules}\n[approval]\nroster_corrupt_fraction = 0.0\n"),
+            format!("{rules}\napproval = {{ roster_corrupt_fraction = 0.0 }}\n"),
+            format!("{rules}\napproval.roster_corrupt_fraction = 0.0\n"),
         ] {
             let mut document = Document::parse(text).unwrap();
             document.tighten().unwrap();
@@ -322,6 +324,10 @@ mod tests {
             assert!(policy.require_sandbox && policy.approval.roster_corrupt_fraction == 0.2);
             assert_eq!(document.changes.len(), 2);
         }
+        // A policy that omits both settings has these rules already.
+        let mut document = Document::parse(rules.replace("require_sandbox = false", "")).unwrap();
+        document.tighten().unwrap();
+        assert!(document.changes.is_empty());
     }
 
     #[test]

@@ -244,7 +244,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     let text = render(&context.brief(&job));
     for expected_text in [
         "REQUESTED QUERY\n  For all rows, grouped by y (0, 1): the number of rows; the sum of x",
-        "The node sends one masked vector of 12 sums.",
+        "The node sends one masked vector of 20 sums.",
         "no row count except the declared one and the noisy counts above",
         "x (a number)",
         "y (one of 2 listed values)",
@@ -258,7 +258,8 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     // JSON output keeps the wording of earlier software versions.
     let json = serde_json::to_value(context.brief(&job)).unwrap();
     assert!(json["question"][0].as_str().unwrap().starts_with("Of all rows, for each y"), "{json}");
-    assert_eq!(json["purpose"], json["question"][0]);
+    let sentence = |index: usize| json["question"][index].as_str().unwrap();
+    assert_eq!(json["purpose"], format!("{} {}", sentence(0), sentence(1)));
     assert!(json.get("query_description").is_none(), "{json}");
     // The brief omits the author's own description ("small question"), which is untrusted.
     assert!(!text.contains("rounds of training") && !text.contains("small question"), "{text}");

@@ -167,8 +167,8 @@ impl Hub {
                 job => job.ok().flatten(),
             };
             self.jobs_awaiting_end.remove(&id);
-            let failed = job.filter(|job| job.state == JobState::Failed);
-            let Some(manifest) = failed.and_then(|job| job.manifest) else { continue };
+            let ended = job.filter(|job| matches!(job.state, JobState::Failed | JobState::Done));
+            let Some(manifest) = ended.and_then(|job| job.manifest) else { continue };
             let hash = JobHash::from_canonical(manifest.as_bytes()).0;
             let agencies =
                 tributary_job::json::parse_manifest(&manifest).map(|parsed| parsed.spec.agencies);
