@@ -312,10 +312,10 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
     let before = mixed.evidence(&interrupted, OLD_MANIFEST);
     let continuation = mixed.ask(NEW, &format!("job continue {interrupted}")).last_line();
     let after = mixed.finish(&continuation, NEW_MANIFEST);
-    let (planned, continued) = (before.job.plan(), after.job.plan());
-    assert_eq!(after.first.params, before.state.params);
-    assert_eq!(before.rounds.len() + after.rounds.len(), planned.rounds as usize);
-    assert_eq!(continued.noise_multiplier, planned.noise_multiplier);
+    assert_eq!(after.first.parameters, before.state.parameters);
+    assert_eq!(before.rounds.len() + after.rounds.len(), before.job.plan().rounds as usize);
+    let noise = |evidence: &Evidence| evidence.job.plan().privacy.clone().unwrap().main.release;
+    assert_eq!(noise(&after), noise(&before));
     let card: Value =
         serde_json::from_str(&mixed.read(&format!("{continuation}-release/model-card.json")))
             .unwrap();

@@ -16,7 +16,7 @@ use super::outliers::AcceptedBounds;
 use super::subject::Subject;
 use crate::catalogue::{Entry, periods};
 use crate::planning::selection::{
-    Available, MIN_AGENCIES, NOT_CONNECTED, OmittedAgency, outside_largest_group, shortage_error,
+    Available, MIN_AGENCIES, OmittedAgency, outside_largest_group, shortage_error,
 };
 use crate::projects::ProjectStatus;
 use crate::studies::StudyStatus;

@@ -13,8 +13,7 @@ use super::DraftRequest;
 use crate::catalogue::Entry;
 use crate::jobs::omitted_settings::short_list;
 use crate::planning::selection::{
-    Available, MIN_AGENCIES, NOT_CONNECTED, OmittedAgency, describe_shortage, has_shortage,
-    outside_largest_group,
+    Available, MIN_AGENCIES, OmittedAgency, describe_shortage, has_shortage, outside_largest_group,
 };
 
 /// An agency's catalogue entry, and the card in it.

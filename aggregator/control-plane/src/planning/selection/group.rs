@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{NOT_CONNECTED, OmissionCause, OmittedAgency};
+use super::{OmissionCause, OmittedAgency};
 use crate::catalogue::Entry;
 use crate::jobs::omitted_settings::short_list;
 

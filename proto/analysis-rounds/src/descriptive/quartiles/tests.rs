@@ -3,7 +3,7 @@
 use super::*;
 use crate::descriptive::simulation::{NOISE_AT_EPSILON_ONE, Random, context, run, squared_norm};
 use crate::descriptive::{Characteristic, Factor, Summary};
-use crate::{Method, Methods, Table};
+use crate::{Method, Table};
 
 /// A column `x` in two groups, with an optional weight of at most 4.
 struct Design {

@@ -1,9 +1,9 @@
 //! Tests of the rates against direct sums, of their intervals by simulation, and of their sensitivity.
 
 use super::*;
+use crate::Table;
 use crate::account::{Fate, Omission};
 use crate::descriptive::simulation::{NOISE_AT_EPSILON_ONE, Random, context, run, squared_norm};
-use crate::{Methods, Table};
 
 /// The start, the stop, the event, the group and the weight.
 type Row = [f64; 5];

@@ -5,7 +5,7 @@ use super::{Setup, Spell, table};
 use crate::account::{Fate, Finding, Omission};
 use crate::regression::tests::Random;
 use crate::regression::{CoxOptions, Fit, Quantity};
-use crate::{Method, Methods, Table, VariableKind};
+use crate::{Method, Table, VariableKind};
 
 /// Returns 600 rows with tied times in three strata. In R, with `i <- 0:599`, `uniform(a, b)` is
 /// `((a * i * i + b * i) %% 1009 + 0.5) / 1009`.
