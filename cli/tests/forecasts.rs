@@ -31,7 +31,7 @@ fn forecast_for_agencies(agencies: usize, noise: Noise) -> Forecast {
             date: "2026-12-01".into(),
         };
         let report = CatalogueEntry {
-            manifest_version: 14,
+            manifest_version: tributary_job::manifest::MANIFEST_VERSION,
             agency: facts.agency.parse().unwrap(),
             dataset: "flights".parse().unwrap(),
             declared_records: facts.records,

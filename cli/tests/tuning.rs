@@ -99,7 +99,7 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
     let scenario =
         "job = \"job.toml\"\nseed = 1\n[partition]\ntable = \"notes.csv\"\ntest_share = 0.1\n";
     fs::write(folder.join("scenario.toml"), scenario).unwrap();
-    let train_and_read_losses = |privacy: &str, out: &str, counting_rounds: u32| {
+    let train_and_read_losses = |privacy: &str, out: &str| {
         let job = format!(
             "name = \"notes\"\ndescription = \"d\"\nagencies = [\"a\", \"b\", \"c\", \"d\", \"e\"]\ndataset = \"notes\"\n\
              [data.text]\nprompt = \"kind {{kind}} note\"\nanswer = \"note\"\ncontext = 24\n[model]\nbase = \"small\"\n\
@@ -112,8 +112,8 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
         // Progress is reported for the final evaluation, and replaying the run's evidence does not repeat that
         // evaluation.
         let stderr = String::from_utf8_lossy(&run.stderr);
-        let last = format!("the model after round {}: 24 of 24 test records", 20 + counting_rounds);
-        assert!(stderr.contains(&last), "{stderr}");
+        // The first round counts rows.
+        assert!(stderr.contains("the model after round 21: 24 of 24 test records"), "{stderr}");
         assert!(
             !stderr.contains(", evaluated on") && !stderr.contains("the released model"),
             "{stderr}"
@@ -123,19 +123,15 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
                 .unwrap();
         let curve = summary["learning_curve"].as_array().unwrap();
         let loss = |point: &Value| point["test_log_loss"].as_f64().unwrap();
-        assert_eq!(
-            curve[0]["round"], counting_rounds,
-            "the base model is evaluated before training"
-        );
+        assert_eq!(curve[0]["round"], 1, "the base model is evaluated before training");
         (loss(&curve[0]), loss(curve.last().unwrap()), summary["epsilon"].as_f64())
     };
     let (before, after, epsilon) =
-        train_and_read_losses("mode = \"none\"\nsampling_rate = 0.2", "plain", 1);
+        train_and_read_losses("mode = \"none\"\nsampling_rate = 0.2", "plain");
     assert!(after < 0.5 * before && epsilon.is_none(), "{before} {after}");
-    // This job omits no setting, so it runs as written, without the round that counts rows.
     let private =
         "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-5\nclip_norm = 1.0\nsampling_rate = 0.5";
-    let (private_before, private_after, epsilon) = train_and_read_losses(private, "private", 0);
+    let (private_before, private_after, epsilon) = train_and_read_losses(private, "private");
     assert_eq!(private_before, before);
     assert!(
         private_after < 0.9 * before && private_after > after,

@@ -27,6 +27,7 @@ mod rotation;
 mod statement;
 mod stored;
 pub mod sum;
+mod wording;
 
 pub use accountant::{
     Epsilon, GaussianLimit, JobLoss, LossMechanism, ORDERS, PLD_LABEL, Price, RdpCurve,
@@ -54,5 +55,6 @@ pub use rng::SecretRng;
 pub use rotation::Rotation;
 pub use statement::{
     AdversaryClaim, Claims, Identification, Mode, ModelClaim, PrivacyStatement, ReleaseClaim,
-    STATEMENT_FORMAT, SamplerClaim, Simulation, StageClaim, TABLE_BOUNDS_WARNING, Unit, Wording,
+    STATEMENT_FORMAT, SamplerClaim, Simulation, StageClaim, TABLE_BOUNDS_WARNING, Unit,
 };
+pub use wording::Wording;

@@ -4,7 +4,7 @@
 //! statement with this text word for word, so **never edit these literals**. To see what a constant means, read the
 //! standard wording with which `promises.rs` or `simulation.rs` pairs it.
 
-use super::Wording;
+use crate::wording::Wording;
 
 /// The last statement format with the legacy wording.
 pub(crate) const LAST_FORMAT: u32 = 3;

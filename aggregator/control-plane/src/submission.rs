@@ -134,6 +134,7 @@ pub async fn preview(
 ) -> Result<Preview, OperationError> {
     let view = &View::for_submitter(store, submitter);
     let (mut written, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
+    written.use_current_query_methods();
     if spec.from_job.is_some() && from_job.is_none() {
         let problem = "from_job: submit a job that builds on a release with `tributary job submit`";
         return Err(OperationError::Invalid(problem.to_owned()));

@@ -67,6 +67,26 @@ fn a_run_reports_its_loss_and_its_summary_and_saves_the_job_that_ran() {
 }
 
 #[test]
+fn a_saved_job_keeps_the_settings_that_turn_a_default_off() {
+    let folder = folder_with_table();
+    let read = |name: &str| fs::read_to_string(folder.path().join(name)).unwrap();
+    let new = "new t.csv --target y --out job --set model.method=random --set training.calibration_rounds=0 \
+               --set data.row_account=false";
+    assert_eq!(run(folder.path(), new).0, Some(0));
+    let line =
+        "run job/scenario.toml --out out --no-comparisons --progress json --save-job job/job.toml";
+    let hashes = [1, 2].map(|_| {
+        assert_eq!(run(folder.path(), line).0, Some(0));
+        serde_json::from_str::<Value>(&read("out/summary.json")).unwrap()["job_hash"].clone()
+    });
+    assert_eq!(hashes[0], hashes[1]);
+    let saved = read("job/job.toml");
+    for setting in ["method = \"random\"", "calibration_rounds = 0", "row_account = false"] {
+        assert!(saved.contains(setting), "{saved}");
+    }
+}
+
+#[test]
 fn an_error_keeps_its_exit_code_and_lists_the_options_that_it_names() {
     let folder = folder_with_table();
     let (code, _, events) = run(folder.path(), "new t.csv --target y --ignore x --keep x");

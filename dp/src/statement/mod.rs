@@ -12,7 +12,6 @@ mod simulation;
 mod table_bounds;
 mod text;
 mod verify;
-mod wording;
 
 use serde::{Deserialize, Serialize};
 
@@ -20,10 +19,10 @@ use crate::accountant::RdpCurve;
 use crate::budget::{Adversary, Guarantee, Part};
 use crate::mechanism::{NoiseScope, Release};
 
+use crate::wording::Wording;
 pub use model::{ModelClaim, StageClaim};
 pub use simulation::Simulation;
 pub use table_bounds::TABLE_BOUNDS_WARNING;
-pub use wording::Wording;
 
 /// The newest statement format.
 ///

@@ -44,6 +44,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     // The service lists and delivers only the releases to which the agency is entitled.
     ("/tributary.v1.Membership/FollowReleases", &[Agency]),
     ("/tributary.v1.Membership/CollectRelease", &[Agency]),
+    ("/tributary.v1.Control/ShowVersion", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Control/SubmitJob", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/UploadJob", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListJobs", &[Person(Operator), Person(Researcher), Person(Auditor)]),
@@ -71,7 +72,6 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         "/tributary.v1.Control/SearchCatalogue",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
-    ("/tributary.v1.Control/ShowVersion", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Control/RequestAccess", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListStudies", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     // The service also checks that researchers close only their own studies.

@@ -79,8 +79,8 @@ async fn access_table_is_enforced_for_every_method_and_caller() {
             }
         }
     }
-    // 32 methods times 5 kinds of caller. Update the totals when a permission is added to `ACCESS` or removed.
-    assert_eq!((permitted, refused), (68, 92));
+    // 33 methods times 5 kinds of caller. Update the totals when a permission is added to `ACCESS` or removed.
+    assert_eq!((permitted, refused), (71, 94));
 }
 
 #[tokio::test]

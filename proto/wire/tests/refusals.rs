@@ -234,16 +234,14 @@ fn the_context_of_an_upload_has_32_bytes() {
 }
 
 #[test]
-fn a_refusal_detail_comes_from_its_field_or_else_from_the_legacy_text() {
-    use v1::JobRefusalCode::{PolicyOperation, SchemaMismatch, Unsupported};
+fn a_refusal_detail_comes_from_its_field_alone() {
+    use v1::JobRefusalCode::SchemaMismatch;
     let unreadable = Some(RefusalDetail::DatasetUnreadable);
     // `detail` is the protobuf number: 1 is `DatasetUnreadable`, 3 is `AlreadyEnded`, 0 is unspecified and 999 is
     // unknown.
     for (code, detail, text, expected) in [
         (SchemaMismatch, Some(1), "any wording", unreadable),
-        (SchemaMismatch, None, "the dataset cannot be read now", unreadable),
-        (PolicyOperation, None, "a job without a project", Some(RefusalDetail::ProjectRequired)),
-        (Unsupported, None, "this job has ended here before", Some(RefusalDetail::AlreadyEnded)),
+        (SchemaMismatch, None, "the dataset cannot be read now", None),
         (SchemaMismatch, Some(3), "a detail of another code", None),
         (SchemaMismatch, None, "any wording", None),
         (SchemaMismatch, Some(0), "any wording", None),

@@ -43,8 +43,9 @@ fn query_job() -> JobSpec {
         ] },
         "noise_multiplier": 4.0,
     });
-    let query = serde_json::from_value(query).unwrap();
-    JobSpec::from_query(query, "flights", &AGENCIES.map(str::to_owned), 1e-6).unwrap()
+    let query: tributary_job::query::QuerySpec = serde_json::from_value(query).unwrap();
+    JobSpec::from_query(query.with_current_methods(), "flights", &AGENCIES.map(str::to_owned), 1e-6)
+        .unwrap()
 }
 
 #[test]

@@ -393,9 +393,9 @@ fn preparation_converts_valid_raw_files_and_rejects_malformed_ones() {
 }
 
 /// `KEY` is the cache key that version 0.1.0 computed for the generated speeches below. The built-in trainer cannot
-/// train a language model, so the result must come from the cache.
+/// train a language model, so its refusal shows that the cached result was not used.
 #[test]
-fn cached_language_cell_is_not_retrained() {
+fn a_cell_that_an_earlier_release_has_cached_is_trained_again() {
     const KEY: &str = "ecfb567e99dd8a210dcb3365c861c8a586e3d8f2176ce309fdfa43400d4092a0";
     let dir = tempfile::tempdir().unwrap();
     let [data, out] = ["tinyshakespeare", "out"].map(|name| dir.path().join(name));
@@ -414,10 +414,6 @@ fn cached_language_cell_is_not_retrained() {
         println!("skipped: {table:?}");
         return;
     }
-    assert!(table.unwrap().contains("| federated | - | - | 50.0 | 2.125 | 1 |"));
-    let text = std::fs::read(out.join(language::JSON)).unwrap();
-    let document: Value = serde_json::from_slice(&text).unwrap();
-    for (name, value) in cached.as_object().unwrap().iter().filter(|(name, _)| *name != "key") {
-        assert_eq!(&document["cells"][0][name], value, "{name}");
-    }
+    let error = table.unwrap_err();
+    assert!(error.contains("does not support the model family"), "{error}");
 }

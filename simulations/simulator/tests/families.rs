@@ -117,7 +117,7 @@ fn run(
 /// Parses a job, and sets its privacy mode, person column and number of rounds.
 fn job_in_mode(text: &str, mode: PrivacyMode, persons: Option<&str>, rounds: u32) -> JobSpec {
     let mut job = JobSpec::from_toml(text).unwrap();
-    job.training.rounds = rounds;
+    (job.training.rounds, job.training.calibration_rounds) = (rounds, 0);
     job.privacy.mode = mode;
     job.data.person_column = persons.map(str::to_owned);
     job.privacy.epsilon = mode.is_private().then_some(8.0);

@@ -22,28 +22,6 @@ use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 
 const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 
-/// Pairs of a cell's name and the prefix of the cache key that version 0.1.0 computed for the raw files below. A cell
-/// is one cached benchmark run. Its name gives the benchmark dataset, the method or privacy mode, and any epsilon and
-/// seed index.
-const RELEASED_CACHE_KEYS: [(&str, &str); 9] = [
-    ("heart-pooled", "48c2ec71"),
-    ("heart-none-0", "92c1d22d"),
-    ("heart-record-local-1-0", "d83120c5"),
-    ("digits-alone", "c0fb38eb"),
-    ("digits-central-1-0", "a41aa947"),
-    ("digits-person-1-0", "799d6a2a"),
-    ("income-cyclic", "59c34125"),
-    ("income-none-0", "9ae5381d"),
-    ("income-record-1-0", "50260b94"),
-];
-
-/// The same for cells of an algorithm's preset. Those now train differently, so their old results must not be reused.
-const OUTDATED_CACHE_KEYS: [(&str, &str); 3] = [
-    ("heart-own-intercept-0", "12fc0d09"),
-    ("heart-fedadam-0", "0af4c3c0"),
-    ("income-fedavg-0", "93b2962f"),
-];
-
 /// Writes raw files in the public formats: a few patients, a few digits of 20 writers.
 fn write_raw_files(dir: &Path) {
     let heart = dir.join("heart_disease");
@@ -202,18 +180,7 @@ fn from_raw_files_to_table_and_plot() {
         let svg = std::fs::read_to_string(out.join(format!("utility-{problem}.svg"))).unwrap();
         assert!(svg.starts_with("<svg xmlns") && svg.contains("record-local"), "{svg}");
     }
-    // Results cached by earlier versions of Tributary are found under the same keys.
-    for (cell, key) in RELEASED_CACHE_KEYS {
-        let found = json(&out.join(format!("cells/{cell}.json")));
-        assert!(found["key"].as_str().unwrap().starts_with(key), "{cell}: {}", found["key"]);
-    }
-    for (cell, key) in OUTDATED_CACHE_KEYS {
-        let found = json(&out.join(format!("cells/{cell}.json")));
-        assert!(!found["key"].as_str().unwrap().starts_with(key), "{cell}");
-    }
-    // A second run gives the same results from the cache, even without a list of written files, which version 0.1.0
-    // did not keep.
-    std::fs::remove_dir_all(out.join(".simulate")).unwrap();
+    // A second run gives the same results from the cache.
     let steps = run(&options).unwrap();
     // No status line names a run in privacy mode `record`, so none of those runs was trained again.
     assert!(steps.iter().all(|step| !step.contains("record")), "{steps:?}");

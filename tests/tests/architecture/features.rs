@@ -32,8 +32,7 @@ fn tests_of_one_crate_and_the_programs_reuse_the_workspace_build() {
             wanted.collect::<Vec<_>>()
         );
     };
-    // The package `simulate` has no tests.
-    for name in declared(&metadata()).keys().filter(|name| *name != "simulate") {
+    for name in declared(&metadata()).keys() {
         check(&["-p", name], "tests/features");
     }
     // Programs are built without dev-dependencies.
@@ -41,7 +40,5 @@ fn tests_of_one_crate_and_the_programs_reuse_the_workspace_build() {
     let demo =
         ["-p", "tributary-server", "-p", "tributary-node", "-p", "tributary", "--edges=no-dev"];
     check(&demo, "simulations/simulator");
-    for name in ["tributary", "simulate"] {
-        check(&["-p", name, "--edges=no-dev"], "simulations/simulator");
-    }
+    check(&["-p", "tributary", "--edges=no-dev"], "simulations/simulator");
 }

@@ -326,7 +326,6 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     ("tributary-server", AGENCY, "the aggregator holds no code that touches records"),
     ("tributary", TRAINER, "only the separate trainer program links libtorch"),
-    ("simulate", TRAINER, "only the separate trainer program links libtorch"),
     ("tributary-cli", TRAINER, "only the separate trainer program links libtorch"),
     (
         "tributary-federation",
@@ -421,7 +420,7 @@ const SIMULATOR: &[&str] = &[
 
 /// The other crates that may use both agency and aggregator crates.
 const USERS_OF_BOTH_SIDES: &[&str] =
-    &["tributary", "simulate", "tributary-cli", "tributary-tests", "tributary-benchmarks"];
+    &["tributary", "tributary-cli", "tributary-tests", "tributary-benchmarks"];
 
 /// Each entry is an external or workspace crate, the only workspace crates that may depend on it directly, and the
 /// reason.

@@ -169,7 +169,7 @@ impl Mixed {
 
     /// Exports and verifies a job's evidence, which must have this manifest version.
     fn evidence(&self, id: &str, version: u32) -> Evidence {
-        self.ask(NEW, &format!("job export {id} --out {id}")).ok();
+        self.run(NEW, &format!("job export {id} --out {id} --data-dir central")).ok();
         self.run(NEW, &format!("model verify --run {id} --roster {}", self.roster)).ok();
         let evidence = Evidence::read(&self.folder.path().join(id));
         assert_eq!(evidence.job.manifest().version, version);
@@ -230,13 +230,14 @@ fn an_outdated_node_stays_a_member_and_only_its_own_jobs_wait() {
     let Some(mut mixed) = Mixed::start(OLD, &[OLD; 4]) else { return };
     mixed.write("all.toml", &JOB.replace("'c']", "'c', 'd']"));
     let earlier = mixed.submit(OLD, "all.toml");
-    mixed.finish(&earlier, OLD_MANIFEST);
+    mixed.ask(OLD, &format!("job status {earlier} --wait")).ok();
     mixed.wait_for_model(OLD, "d", "mixed@1", &earlier);
     mixed.serve_aggregator(NEW);
     for agency in ["a", "b", "c"] {
         mixed.serve_node(NEW, agency);
     }
     mixed.wait_for_cards();
+    mixed.finish(&earlier, OLD_MANIFEST);
     let spent = mixed.budget(OLD, "d");
 
     let waiting = mixed.submit(NEW, "all.toml");
@@ -316,10 +317,9 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
     assert_eq!(before.rounds.len() + after.rounds.len(), before.job.plan().rounds as usize);
     let noise = |evidence: &Evidence| evidence.job.plan().privacy.clone().unwrap().main.release;
     assert_eq!(noise(&after), noise(&before));
-    let card: Value =
-        serde_json::from_str(&mixed.read(&format!("{continuation}-release/model-card.json")))
-            .unwrap();
-    let epsilon = card["privacy"]["epsilon"].as_f64().unwrap();
+    let statement = mixed.read(&format!("{continuation}-release/privacy-statement.json"));
+    let statement: Value = serde_json::from_str(&statement).unwrap();
+    let epsilon = statement["model"]["epsilon"].as_f64().unwrap();
     assert!((0.49..=0.5).contains(&epsilon), "{epsilon}");
 
     mixed.ask(NEW, &format!("job resume {queued}")).ok();

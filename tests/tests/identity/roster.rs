@@ -67,7 +67,7 @@ fn a_confirmed_roster_fixes_the_colluders_and_verifies_evidence() {
 }
 
 #[test]
-fn doctor_points_out_an_earlier_policy_until_it_is_tightened() {
+fn doctor_points_out_a_weak_policy_until_it_is_tightened() {
     let fixture = SetupFixture::new();
     let _aggregator = fixture.serve();
     fixture.setup("a", "a", "--card card.toml").ok();
@@ -76,7 +76,8 @@ fn doctor_points_out_an_earlier_policy_until_it_is_tightened() {
         report.matches("weaker than the presets").count()
     };
     assert_eq!(remarks(), 0);
-    fixture.run("sed -i '/^require_sandbox/d; /^roster_corrupt_fraction/d' a/policy.toml").ok();
+    let weaken = "s/^require_sandbox.*/require_sandbox = false/; s/^\\(roster_corrupt_fraction\\).*/\\1 = 0.0/";
+    fixture.run(&format!("sed -i '{weaken}' a/policy.toml")).ok();
     assert_eq!(remarks(), 2);
     fixture.run("tributary node policy tighten --data-dir a").ok();
     assert_eq!(remarks(), 0);

@@ -56,11 +56,12 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     assert!(old_evidence.state.completed >= 4);
     assert_eq!(next_evidence.first.parameters, old_evidence.state.parameters);
     assert_eq!(next_evidence.first.normalisation, old_evidence.state.normalisation);
+    assert_eq!(next_evidence.state.normalisation, old_evidence.state.normalisation);
     let operations: Vec<_> = next_evidence.rounds.iter().map(|r| r.operation.as_str()).collect();
     assert_eq!(
         operations,
-        ["training", "training"],
-        "a continued job must not repeat the statistics round"
+        ["statistics", "training", "training"],
+        "the statistics round gives the new job's row account"
     );
     let run = federation.export(&next);
     let model = run.join("model.safetensors");

@@ -83,7 +83,6 @@ fn every_agency_contributes_the_months_of_its_dates() {
     federation.aggregator.wait_until_done(&job);
 
     let evidence = federation.evidence(&job);
-    assert_eq!(evidence.job.manifest().version, 14);
     let weights = &evidence.state.parameters[..6];
     assert!(weights.chunks(2).all(|months| months[0] - months[1] > 2.0), "{weights:?}");
 }

@@ -43,7 +43,8 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     federation.aggregator.call(&["model", "export", &job, "--out", out_path]).ok();
     let (description, parameters) = read_with_description(&out).unwrap();
     assert_eq!(description.job, Some(evidence.job.hash().to_string()));
-    assert_eq!(description.data, evidence.job.spec().data);
+    assert_eq!(description.data.features, evidence.job.spec().data.features);
+    assert_eq!(description.data.label, evidence.job.spec().data.label);
     assert_eq!(parameters, evidence.state.parameters);
     let initial = evidence.job.initial_state();
     assert_ne!(parameters, initial.parameters, "nothing was learned");

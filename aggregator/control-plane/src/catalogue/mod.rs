@@ -27,7 +27,6 @@ use tributary_wire::control::{CatalogueEntry, CatalogueSearch};
 
 use self::limits::VisibleLimits;
 use crate::error::OperationError;
-use crate::planning::selection::{NOT_CONNECTED, OUTDATED};
 use crate::view::View;
 
 /// Limits concurrent searches, each of which reads every card, so that rounds in progress get enough processor time.
@@ -130,6 +129,12 @@ async fn entry_builder(
         }))
     })
 }
+
+/// The reason for leaving out an agency whose node has no session.
+const NOT_CONNECTED: &str = "it is not connected";
+
+/// Why an agency with an older node is left out.
+const OUTDATED: &str = concat!("it must upgrade its node to release ", env!("CARGO_PKG_VERSION"));
 
 impl Entry {
     /// Whether the agency must upgrade its node before it can take part in a job.

@@ -14,7 +14,7 @@ use crate::studies::{StudyStatus, catalogue_text as text};
 fn entry(agency: &str, dataset: &str, text: Option<&str>) -> Entry {
     let key = Identity::generate().unwrap();
     Entry::from_report(CatalogueEntry {
-        manifest_version: 14,
+        manifest_version: MANIFEST_VERSION,
         agency: agency.parse().unwrap(),
         dataset: dataset.parse().unwrap(),
         declared_records: 26_000,

@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn fully_specified_job_is_unchanged() {
-        let (spec, notes) = choose_defaults(&WrittenJob::from_toml(JOB).unwrap(), []);
+        let saved = JobSpec::from_toml(JOB).unwrap().to_full_toml().unwrap();
+        let (spec, notes) = choose_defaults(&WrittenJob::from_toml(&saved).unwrap(), []);
         assert!(notes.is_empty());
         assert_eq!(spec, JobSpec::from_toml(JOB).unwrap());
     }

@@ -275,7 +275,6 @@ mod tests {
         let left = json!({"held": true, "submitter": "researcher/ada (revoked 2026-01-01)"});
         for (change, cause, who) in [
             (reply("not-approved", "study-ended"), "study-ended", "a data steward at va"),
-            (reply("not-approved", "table-changed"), "table-changed", "the node's operator at va"),
             (reply("busy", "not-resumed"), "not-resumed", "the node's operator at va"),
             (reply("busy", "budget-held"), "budget-held", "the held job's submitter"),
             (json!({"missing": ["va"], "revoked": ["va"]}), "agency-revoked", "the aggregator's"),

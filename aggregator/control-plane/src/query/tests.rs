@@ -41,7 +41,7 @@ pub(super) fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
         DatasetCard::from_toml(&text, facts).unwrap()
     });
     let report = CatalogueEntry {
-        manifest_version: 14,
+        manifest_version: tributary_job::manifest::MANIFEST_VERSION,
         agency: agency.parse().unwrap(),
         dataset: "flights".parse().unwrap(),
         declared_records: 20_000,

@@ -99,7 +99,7 @@ mod tests {
         let card =
             parse_card(&CARD.replace("GRU", permission).replace("NCU", modifier), "nih", "flights");
         let report = CatalogueEntry {
-            manifest_version: 14,
+            manifest_version: tributary_job::manifest::MANIFEST_VERSION,
             agency: "nih".parse().unwrap(),
             dataset: "flights".parse().unwrap(),
             declared_records: 300,

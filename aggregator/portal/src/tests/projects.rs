@@ -204,6 +204,7 @@ async fn call(
                     v1::SubmitJobRequest {
                         job_toml,
                         from_job: from.to_owned(),
+                        manifest_version: tributary_job::manifest::MANIFEST_VERSION,
                         ..Default::default()
                     }
                 });

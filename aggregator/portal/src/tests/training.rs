@@ -203,7 +203,7 @@ async fn utf16_file_with_crlf_gives_the_same_job() {
     let review = site.upload(&ada, &file).await;
     let job = site.submitted(&site.press_submit(&ada, &review).await).await;
     assert!(job.description.contains("m\u{e4}de-up"), "{}", job.description);
-    assert_eq!(job.data, JobSpec::from_toml(TOY).unwrap().data);
+    assert_eq!(job.data.features, JobSpec::from_toml(TOY).unwrap().data.features);
 }
 
 #[tokio::test]

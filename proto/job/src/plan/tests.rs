@@ -254,7 +254,7 @@ fn mode_none_has_no_noise_and_no_epsilon() {
 
 #[test]
 fn version_1_job_hash_is_unchanged_by_newer_fields() {
-    let old = Manifest { version: 1, ..manifest(JOB) };
+    let old = Manifest { version: 1, spec: JobSpec::from_full_toml(JOB).unwrap(), ..manifest(JOB) };
     let hash = old.hash().unwrap().to_string();
     assert_eq!(hash, "5ddcfd98aec97bca39e652254a3144e23cf5538c02908af836942502548dd1a8");
 }

@@ -241,9 +241,14 @@ impl Plan {
         Some(PersonScale::from_histogram(&persons, noise, counts.declared as f64))
     }
 
+    /// Returns the plan of the statistics round, if the job has one.
+    pub(crate) fn statistics(&self) -> Option<&OperationPlan> {
+        self.for_operation(Operation::Statistics)
+    }
+
     /// Returns the plans of the statistics round and of its counts.
     pub(crate) fn row_count_plan(&self) -> Option<(&OperationPlan, &RowCountPlan)> {
-        let operation = self.for_operation(Operation::Statistics)?;
+        let operation = self.statistics()?;
         Some((operation, operation.row_counts.as_ref()?))
     }
 }

@@ -12,6 +12,7 @@ agencies = ["north", "east", "south", "west", "isle"]
 dataset = "d"
 
 [data]
+key_column = "id"
 label = { column = "y", positive = "1", negative = "0" }
 features = [{ kind = "numeric", column = "x", min = 0.0, max = 10.0 }]
 
@@ -80,7 +81,7 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
                 records.iter().map(|v| (*v as f64 * operation.scale()) as i64).collect()
             }
             // The sums of other rounds are arbitrary.
-            _ => vec![9000; operation.vector_len as usize],
+            _ => vec![9000; operation.value_count()],
         };
         sums.push((state.completed, operation.pack(&operation.to_lanes(&sum))));
         state = job.apply(&state, &sum, 5).unwrap();

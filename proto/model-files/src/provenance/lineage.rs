@@ -109,7 +109,9 @@ impl Lineage {
         predecessor: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
         let mut rounds_by_agency: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
-        for (round, survivors) in rounds.iter().filter(|(round, _)| *round < model_rounds) {
+        // The rounds of a job that completes another job's plan do not start at 0.
+        let own_rounds: Vec<_> = rounds.iter().filter(|(round, _)| *round < model_rounds).collect();
+        for (round, survivors) in &own_rounds {
             for agency in survivors {
                 rounds_by_agency.entry(agency.as_str()).or_default().push(*round);
             }
@@ -118,7 +120,7 @@ impl Lineage {
             rounds_by_agency.iter().map(|(agency, rounds)| (*agency, &rounds[..])).collect();
         Self::from_agency_rounds(
             job,
-            model_rounds,
+            own_rounds.len() as u32,
             &rounds_by_agency,
             sources,
             withdrawn,

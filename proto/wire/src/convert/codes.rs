@@ -113,12 +113,14 @@ mod tests {
         to: fn(T) -> i32,
         from: fn(&'static str, i32) -> Result<T, WireError>,
     ) {
-        // Numbers run from 1 without a gap in this version of the schema.
-        for (number, code) in (1..).zip(all) {
-            assert_eq!(to(*code), number);
-            assert_eq!(from("code", number), Ok(*code));
+        // Numbers rise from 1, and skip only those that the schema reserves.
+        let numbers: Vec<i32> = all.iter().map(|code| to(*code)).collect();
+        assert!(numbers[0] == 1 && numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
+        for (number, code) in numbers.iter().zip(all) {
+            assert_eq!(from("code", *number), Ok(*code));
         }
-        for value in [0, -1, all.len() as i32 + 1, i32::MAX, i32::MIN] {
+        let unused = (-1..=numbers[numbers.len() - 1] + 1).filter(|value| !numbers.contains(value));
+        for value in unused.chain([i32::MAX, i32::MIN]) {
             assert_eq!(from("code", value), Err(WireError::UnknownCode { field: "code", value }));
         }
     }

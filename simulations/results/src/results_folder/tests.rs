@@ -118,31 +118,3 @@ fn one_run_at_a_time_writes_into_a_folder() {
     drop(first);
     RunFolder::open(dir.path()).unwrap();
 }
-
-#[test]
-fn files_of_0_1_0_are_recognised_without_a_written_files_list() {
-    let dir = tempfile::tempdir().unwrap();
-    let root = dir.path();
-    let summary = r#"{ "record_head": { "length": 3, "hash": "1f" } }"#;
-    // These two tables resemble the simulator's synthetic tables, so they count as output of version 0.1.0 and are
-    // removed.
-    let [numbers, texts] =
-        ["x1,x2,x3,kind,y\n1,2,3,red,1\n", "speaker,text\na-1,our ranger counts the ferry\n"];
-    let user_texts = ["mine", "speaker,text\nMacbeth,So foul and fair a day\n"];
-    for (name, text) in [
-        ("summary.json", summary),
-        ("report.html", ""),
-        ("run/manifest.json", "{}"),
-        ("run/sums/0012.bin", ""),
-        ("data/a/train.csv", numbers),
-        ("data/b/train.csv", texts),
-        ("data/c/train.csv", user_texts[1]),
-        ("data/notes.csv", user_texts[0]),
-        ("scenario.toml", user_texts[0]),
-    ] {
-        write(&root.join(name), text);
-    }
-    begin(root, &[("test.csv", "1")], &[]).unwrap();
-    let remaining: Vec<String> = folder_contents(root).into_keys().collect();
-    assert_eq!(remaining, ["data/c/train.csv", "data/notes.csv", "data/test.csv", "scenario.toml"]);
-}

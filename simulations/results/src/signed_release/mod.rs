@@ -177,7 +177,11 @@ impl Verdict {
                 // Show only the file name, as other findings do.
                 let file = Path::new(&what).file_name().map(|name| name.to_string_lossy());
                 let file = file.unwrap_or(what.as_str().into());
-                self.findings.push(format!("{file}: {problem}"));
+                // Several checks read the same files.
+                let finding = format!("{file}: {problem}");
+                if !self.findings.contains(&finding) {
+                    self.findings.push(finding);
+                }
                 Ok(None)
             }
             Err(error) => Err(error),

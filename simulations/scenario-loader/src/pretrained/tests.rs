@@ -290,13 +290,16 @@ fn an_encoder_is_pinned_with_its_pooling_unless_its_model_had_none() {
 }
 
 #[test]
-fn defaults_train_for_one_epoch_on_a_large_corpus() {
+fn defaults_train_for_at_most_one_epoch_on_a_large_corpus() {
     let private = JOB.replace("mode = \"none\"", "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-7");
-    for (job, records) in [(JOB, 40_000), (JOB, 400_000), (&private, 1_000_000)] {
+    // A private job on a million records has enough of them with less than one pass.
+    for (job, records, expected) in
+        [(JOB, 40_000, 1.0), (JOB, 400_000, 1.0), (&private, 1_000_000, 0.72)]
+    {
         let job =
             resolve_job(&gpt2(), job).unwrap().resolve(&[records / 2, records / 4, records / 4]);
         let passes = f64::from(job.training.rounds) * job.privacy.sampling_rate;
-        assert!((0.95..=1.05).contains(&passes), "{records}: {passes}");
+        assert!((0.95..=1.05).contains(&(passes / expected)), "{records}: {passes}");
     }
 }
 

@@ -33,8 +33,8 @@ pub(super) fn text(path: &Path, written: &WrittenJob, chosen: &JobSpec) -> Resul
         let follows = |key: &str| ["privacy.clip_norm", "training.weighting"].contains(&key);
         changed.retain(|setting| !follows(&setting.key));
     }
-    // A switch that is off is not serialised, but would be on by default.
-    removed.retain(|key| find(&before, key) != Some(&Value::Boolean(false)));
+    let turned_off = written.settings_turned_off();
+    removed.retain(|key| !turned_off.contains(key));
     let text = text.trim_start_matches('\u{feff}');
     let file: Table = text.parse()?;
     let adapter_keys = ADAPTER_KEYS.iter().filter(|_| written.passes.is_some());

@@ -32,13 +32,22 @@ async fn add_finished_job(store: &Store, id: &str, job: &str, from_job: Option<&
     let commit = Commit {
         state: Some((JobState::Done, String::new())),
         manifest: Some(text),
-        log_entries: vec![(0, "zero".into()), (1, "one".into())],
+        log_entries: (0..).zip(log_lines()).collect(),
         sum: Some((0, vec![7; 9])),
         certified: Some(CertifiedState { round: 0, bytes, certificate: vec![3] }),
         ..Commit::default()
     };
     store.commit(id, &commit).await.unwrap();
     store.job(id).await.unwrap().unwrap()
+}
+
+/// Returns a job log of two entries, neither of which is a round.
+fn log_lines() -> [String; 2] {
+    let mut chain = Chain::new();
+    ["zero", "one"].map(|kind| {
+        let entry = chain.append("2026-01-01T00:00:00Z", kind, serde_json::json!({}), |_| [0; 64]);
+        entry.unwrap().to_line().unwrap()
+    })
 }
 
 /// Returns a receiver for the chunks as a remote client would get them.
@@ -135,7 +144,10 @@ async fn evidence_includes_the_model_state_that_the_job_started_from() {
     let commit = Commit { sources: vec![source], ..Commit::default() };
     store.commit("next", &commit).await.unwrap();
     as_remote_download(evidence(&store, &next).await.unwrap()).save_evidence(&out).await.unwrap();
-    assert_eq!(fs::read_to_string(out.join("rounds.jsonl")).unwrap(), "zero\none\n");
+    assert_eq!(
+        fs::read_to_string(out.join("rounds.jsonl")).unwrap(),
+        log_lines().join("\n") + "\n"
+    );
     assert_eq!(fs::read(out.join("sums/0000.bin")).unwrap(), [7; 9]);
     assert_eq!(fs::read_to_string(out.join(SOURCES)).unwrap(), text + "\n");
     let state = store.state("old").await.unwrap().unwrap();

@@ -178,13 +178,7 @@ async fn a_restore_undoes_neither_a_promotion_nor_a_rollback() {
     add(&lost, 3).await;
     signed.push(follow(&lost, &key, "north", request(Vec::new())).await.unwrap().list);
 
-    // A node that cannot see that promotions are missing is made to return its list.
     let read = |list: &[u8]| ReleaseList::from_signed(list, key.verifying_key(), "north").unwrap();
-    let first = follow(&restored, &key, "north", FollowRequest::default()).await.unwrap();
-    assert!(read(&first.list).releases.is_empty());
-    let next = FollowRequest { revision: first.revision, ..FollowRequest::default() };
-    assert_eq!(read(&follow(&restored, &key, "north", next).await.unwrap().list).releases.len(), 2);
-
     // The newest list comes first, and then one of a node that missed the rollback.
     for held in [&signed[3], &signed[1]] {
         let reply = follow(&restored, &key, "north", request(held.clone())).await.unwrap();

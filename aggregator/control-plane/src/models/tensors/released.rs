@@ -147,7 +147,7 @@ mod tests {
         let job = Job::from_canonical(&text).unwrap();
         let (mut state, agencies) = (job.initial_state(), job.spec().agencies.len());
         while let Some(round) = job.plan().next(&state).filter(|_| state.completed < 12) {
-            let noise = weights(seed + state.completed, round.vector_len).into_iter();
+            let noise = weights(seed + state.completed, round.value_count() as u32).into_iter();
             let sum = noise.map(|value| (f64::from(value) * 50.0 * round.scale()) as i64);
             state = job.apply(&state, &Vec::from_iter(sum), agencies).unwrap();
         }

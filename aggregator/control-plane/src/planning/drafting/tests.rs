@@ -29,7 +29,7 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
     };
     let card = columns.map(|more| DatasetCard::from_toml(&format!("{CARD}{more}"), facts).unwrap());
     let report = CatalogueEntry {
-        manifest_version: 14,
+        manifest_version: tributary_job::manifest::MANIFEST_VERSION,
         agency: agency.parse().unwrap(),
         dataset: "flights".parse().unwrap(),
         declared_records: 20_000,
@@ -182,7 +182,7 @@ fn the_job_has_the_bounds_and_values_that_agencies_publish() {
 }
 
 #[test]
-fn an_agency_may_lack_some_targets_of_a_network_if_all_nodes_can_read_that() {
+fn an_agency_may_lack_some_targets_of_a_network() {
     let network = "[model]\nfamily = 'graph'\n\
         inputs = [{ shape = [1], column = 'distance' }, { shape = [1], column = 'Late', target = true }, \
         { shape = [1], column = 'lost', target = true }]\n\
@@ -193,12 +193,8 @@ fn an_agency_may_lack_some_targets_of_a_network_if_all_nodes_can_read_that() {
     let options = JobOptions { network: Some(network.into()), ..JobOptions::default() };
     let request = DraftRequest { dataset: "flights".into(), options, ..DraftRequest::default() };
     let lost = "[columns.lost]\nnumber = { min = 0, max = 9 }\n";
-    let mut entries = [("a", lost), ("b", lost), ("c", lost), ("d", "")]
+    let entries = [("a", lost), ("b", lost), ("c", lost), ("d", "")]
         .map(|(agency, columns)| entry(agency, Some(columns), "record"));
-    let (text, notes) = draft_job(&request, &entries).unwrap();
-    assert!(notes.concat().contains("without d") && !text.contains("optional"), "{notes:?}");
-
-    entries.iter_mut().for_each(|entry| entry.report.manifest_version = 17);
     let (text, notes) = draft_job(&request, &entries).unwrap();
     let job = JobSpec::from_toml(&text).unwrap();
     assert_eq!((job.agencies.len(), job.data.optional_targets), (4, vec!["lost".to_owned()]));
@@ -490,7 +486,6 @@ fn agencies_are_chosen_for_the_privacy_mode_that_the_caller_will_set() {
         let mut entry = entry(agency, Some(""), "silo");
         let modes = vec!["record".to_owned(), "silo".to_owned()];
         entry.report.limits = Some(Limits { modes, ..generous() }.to_json().into_bytes());
-        entry.report.manifest_version = 18;
         entry
     });
     let mut request = draft_request("late");

@@ -28,7 +28,7 @@ features = [{ kind = "numeric", column = "age", min = 0, max = 110, scaling = "u
 
 fn entry(agency: &str, limits: &Limits) -> Entry {
     Entry::from_report(CatalogueEntry {
-        manifest_version: 14,
+        manifest_version: tributary_job::manifest::MANIFEST_VERSION,
         agency: agency.parse().unwrap(),
         dataset: "visits".parse().unwrap(),
         declared_records: 1000,
@@ -190,12 +190,12 @@ fn memory_is_judged_by_each_agencys_own_count_and_limit() {
         let mut entries = [
             entry("nih", &with_memory(limit_of_largest)),
             entry("va", &with_memory(300)),
-            // This is an older node.
+            // This node publishes no limit.
             entry("doe", &generous()),
         ];
         entries[0].report.declared_records = 1 << 30;
         forecast(&entries, &[]).into_iter().map(|finding| finding.agency).collect::<Vec<_>>()
     };
-    assert_eq!(warned(10_000), ["nih", "doe"]);
-    assert_eq!(warned(20_000), ["doe"]);
+    assert_eq!(warned(10_000), ["nih"]);
+    assert!(warned(20_000).is_empty());
 }

@@ -19,13 +19,6 @@ use crate::catalogue::Entry;
 pub use group::outside_largest_group;
 pub use shortage::{Available, MIN_AGENCIES, describe_shortage, has_shortage, shortage_error};
 
-/// The reason for leaving out an agency whose node has no session.
-pub const NOT_CONNECTED: &str = "it is not connected";
-
-/// Why an agency with an older node is left out.
-pub const OUTDATED: &str =
-    concat!("it must upgrade its node to release ", env!("CARGO_PKG_VERSION"));
-
 /// The agencies that a researcher has chosen. By default, all that have the dataset are candidates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AgencyChoice {

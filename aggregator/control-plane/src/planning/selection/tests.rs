@@ -9,7 +9,7 @@ fn entries(names: &str, distrusts: impl Fn(char, char) -> bool) -> Vec<Entry> {
     let entry = |agency: char| {
         let untrusted = names.chars().filter(|other| *other != agency && distrusts(agency, *other));
         Entry::from_report(CatalogueEntry {
-            manifest_version: 14,
+            manifest_version: tributary_job::manifest::MANIFEST_VERSION,
             agency: agency.to_string().parse().unwrap(),
             dataset: "visits".parse().unwrap(),
             declared_records: 1000,

@@ -9,7 +9,7 @@ use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_secagg::Identity;
 use tributary_store::StoredStudy;
 use tributary_wire::session::{Dataset, FromNode};
-use tributary_wire::{DatasetName, PROTOCOL_VERSION, Text};
+use tributary_wire::{Capabilities, DatasetName, PROTOCOL_VERSION, Text};
 
 use super::*;
 use crate::fixtures::catalogue::store_with_agency;
@@ -25,15 +25,15 @@ async fn hub() -> (tempfile::TempDir, Hub) {
 }
 
 /// Opens a session of `nih` with the dataset `flights`.
-async fn open_session(hub: &mut Hub, id: u64, manifest_version: u32) -> mpsc::Receiver<ToNode> {
-    open_session_with_dataset(hub, id, manifest_version, "flights").await
+async fn open_session(hub: &mut Hub, id: u64) -> mpsc::Receiver<ToNode> {
+    open_session_with(hub, id, Capabilities::own(), "flights").await
 }
 
-/// Opens a session of `nih` with this dataset.
-async fn open_session_with_dataset(
+/// Opens a session of `nih` with these capabilities and this dataset.
+async fn open_session_with(
     hub: &mut Hub,
     id: u64,
-    manifest_version: u32,
+    capabilities: Capabilities,
     dataset: &str,
 ) -> mpsc::Receiver<ToNode> {
     let name = DatasetName::new(dataset).unwrap();
@@ -42,14 +42,14 @@ async fn open_session_with_dataset(
         software_version: Text::clipped("test"),
         datasets: vec![Dataset { name, declared_records: 300, card: None }],
         resume: None,
-        manifest_version,
+        manifest_version: MANIFEST_VERSION,
         process: None,
         waiting_jobs: Vec::new(),
         training_jobs: 1,
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
         ledger: None,
-        capabilities: Default::default(),
+        capabilities,
     };
     let (frames, received) = mpsc::channel(64);
     let (agency, address, close_guard) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
@@ -98,7 +98,7 @@ async fn answers(hub: &Hub, study: [u8; 32]) -> Vec<String> {
 #[tokio::test]
 async fn study_is_offered_to_its_agencies_once_per_session() {
     let (_dir, mut hub) = hub().await;
-    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1).await;
     assert!(titles(&hub, &mut received).is_empty());
     let make_study = |title: &str, dataset: &str, agencies: &[&str], until: &str| Study {
         title: title.into(),
@@ -122,13 +122,10 @@ async fn study_is_offered_to_its_agencies_once_per_session() {
         hub.offer_studies().await;
         assert_eq!(titles(&hub, &mut received), expected);
     }
-    let mut received = open_session(&mut hub, 2, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 2).await;
     let mut resent_titles = titles(&hub, &mut received);
     resent_titles.sort();
     assert_eq!(resent_titles, ["all", "nih"]);
-    // A node that does not support studies is offered none, because an offer would make it abort the session.
-    let mut received = open_session(&mut hub, 3, 6 - 1).await;
-    assert!(titles(&hub, &mut received).is_empty());
 }
 
 #[tokio::test]
@@ -137,7 +134,7 @@ async fn study_offers_do_not_fill_a_slow_nodes_queue() {
     for i in 0..2 * MAX_QUEUED_FRAMES {
         request_study(&hub, &Study { title: i.to_string(), ..study() }).await;
     }
-    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1).await;
     hub.offer_studies().await;
     assert_eq!(titles(&hub, &mut received).len(), MAX_QUEUED_FRAMES);
     hub.offer_studies().await;
@@ -149,7 +146,7 @@ async fn latest_answer_is_stored_only_for_offered_studies() {
     let (_dir, mut hub) = hub().await;
     let requested = request_study(&hub, &study()).await;
     let other = request_study(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
-    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1).await;
     assert_eq!(titles(&hub, &mut received).len(), 1);
     for study in [other, [7; 32]] {
         send_answer(&mut hub, 1, study, StudyAnswer::Approved).await;
@@ -162,7 +159,7 @@ async fn latest_answer_is_stored_only_for_offered_studies() {
     // Repeat the same answer after a service restart.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
-    open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    open_session(&mut hub, 1).await;
     send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
     let count_decisions = |audit_log: Vec<String>| {
         audit_log.iter().filter(|line| line.contains("access-decided")).count()
@@ -179,10 +176,10 @@ async fn unknown_dataset_answer_is_accepted_without_an_offer() {
     let requested = request_study(&hub, &study()).await;
     let never_offered =
         request_study(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
-    open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    open_session(&mut hub, 1).await;
     send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
     // The node no longer has the dataset in the next session, so no study is offered.
-    let mut received = open_session_with_dataset(&mut hub, 2, MANIFEST_VERSION, "toys").await;
+    let mut received = open_session_with(&mut hub, 2, Capabilities::own(), "toys").await;
     assert!(titles(&hub, &mut received).is_empty());
     send_answer(&mut hub, 2, requested, StudyAnswer::Refused).await;
     assert_eq!(
@@ -201,7 +198,7 @@ async fn unknown_dataset_answer_is_accepted_without_an_offer() {
 async fn answer_changes_are_rate_limited_per_hour() {
     let (_dir, mut hub) = hub().await;
     let study = request_study(&hub, &study()).await;
-    open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    open_session(&mut hub, 1).await;
     // Send `3 * MAX_CHANGES_PER_HOUR` replies, because the counter resets if the hour changes during the test.
     for until in 1..=3 * MAX_CHANGES_PER_HOUR as u64 {
         let reply =
@@ -214,36 +211,18 @@ async fn answer_changes_are_rate_limited_per_hour() {
     assert_eq!(hub.studies.unstored_answers.len(), 1);
 }
 
-/// A node older than manifest version 10 would reject the study's unknown fields without a visible reason.
 #[tokio::test]
-async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
+async fn a_study_goes_only_to_software_that_can_read_it() {
     let (_dir, mut hub) = hub().await;
-    let columns = vec!["dep_delay".to_owned()];
-    let hash = request_study(&hub, &Study { columns, title: "named".into(), ..study() }).await;
-    request_study(&hub, &Study { title: "any".into(), ..study() }).await;
-    let min_version = 10;
-    for (id, version, sent) in
-        [(1, min_version - 1, &["any"][..]), (2, min_version, &["any", "named"])]
+    let hash = request_study(&hub, &study()).await;
+    for (id, capabilities, offers) in [(1, Capabilities::default(), 0), (2, Capabilities::own(), 1)]
     {
-        let mut received = open_session(&mut hub, id, version).await;
-        let mut titles = titles(&hub, &mut received);
-        titles.sort_unstable();
-        assert_eq!(titles, sent);
+        let mut received = open_session_with(&mut hub, id, capabilities, "flights").await;
+        assert_eq!(titles(&hub, &mut received).len(), offers);
         assert_eq!(answers(&hub, hash).await, ["outdated"]);
     }
     send_answer(&mut hub, 2, hash, StudyAnswer::Waits).await;
     assert_eq!(answers(&hub, hash).await, ["waits"]);
-}
-
-#[tokio::test]
-async fn a_node_that_cannot_read_bases_is_marked_as_outdated() {
-    let (_dir, mut hub) = hub().await;
-    let hash = request_study(&hub, &Study { bases: vec!["made-up/tiny".into()], ..study() }).await;
-    for (id, version, offers) in [(1, 14, 0), (2, 15, 1)] {
-        let mut received = open_session(&mut hub, id, version).await;
-        assert_eq!(titles(&hub, &mut received).len(), offers);
-        assert_eq!(answers(&hub, hash).await, ["outdated"]);
-    }
 }
 
 /// Returns the end reason of each study that was sent to the node, or `open` for a study that has not ended.
@@ -263,7 +242,7 @@ async fn study_end_after_its_requester_is_revoked_reaches_only_agencies_that_hav
     let (_dir, mut hub) = hub().await;
     hub.store.admit_person("researcher/ada", 1).await.unwrap();
     let requested = request_study(&hub, &study()).await;
-    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1).await;
     assert_eq!(end_reasons(&mut received), ["open"]);
     send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
 
@@ -289,31 +268,25 @@ async fn study_end_after_its_requester_is_revoked_reaches_only_agencies_that_hav
     // The study has ended, so the store keeps the agency's approval although the node now refuses the study.
     send_answer(&mut hub, 1, requested, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, requested).await, ["approved"]);
-    let mut received = open_session(&mut hub, 2, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 2).await;
     assert_eq!(end_reasons(&mut received), [end_reason]);
 
     // The end of the study is still announced after a service restart, but not to an agency that never answered the
     // study's offer.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
-    assert_eq!(end_reasons(&mut open_session(&mut hub, 1, MANIFEST_VERSION).await), [end_reason]);
+    assert_eq!(end_reasons(&mut open_session(&mut hub, 1).await), [end_reason]);
     hub.studies.all[0].answers.clear();
-    assert!(end_reasons(&mut open_session(&mut hub, 2, MANIFEST_VERSION).await).is_empty());
+    assert!(end_reasons(&mut open_session(&mut hub, 2).await).is_empty());
 }
 
 #[tokio::test]
-async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
+async fn charter_is_offered_before_project_jobs() {
     let (_dir, mut hub) = hub().await;
     let project_study = Study { project: Some("cardio".into()), title: "study".into(), ..study() };
     let charter = Study { charter: true, title: "charter".into(), ..project_study.clone() };
     let hashes = [request_study(&hub, &project_study).await, request_study(&hub, &charter).await];
-    // Projects need manifest version 12.
-    let mut received = open_session(&mut hub, 1, 12 - 1).await;
-    assert!(titles(&hub, &mut received).is_empty());
-    for hash in hashes {
-        assert_eq!(answers(&hub, hash).await, ["outdated"]);
-    }
-    let mut received = open_session(&mut hub, 2, 12).await;
+    let mut received = open_session(&mut hub, 2).await;
     assert_eq!(titles(&hub, &mut received), ["charter"]);
     send_answer(&mut hub, 2, hashes[1], StudyAnswer::Approved).await;
     assert_eq!(titles(&hub, &mut received), ["study"]);
@@ -346,7 +319,7 @@ async fn study_is_not_offered_while_a_project_created_later_hides_the_dataset_fr
     // Ada, who requested the study, is replaced by Eve as the project's member.
     let project = project_toml("cardio", "hide_datasets = true").replace(ADA, EVE);
     apply_change(&hub.store, ProjectChange::Create(project)).await.unwrap();
-    let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    let mut received = open_session(&mut hub, 1).await;
     // Only the project's charter is offered.
     assert_eq!(titles(&hub, &mut received), ["Title of cardio"]);
     apply_change(&hub.store, ProjectChange::Close(Text::clipped("cardio"))).await.unwrap();
@@ -358,7 +331,7 @@ async fn study_is_not_offered_while_a_project_created_later_hides_the_dataset_fr
 async fn waiting_after_an_approval_keeps_the_end_of_that_approval() {
     let (_dir, mut hub) = hub().await;
     let study = request_study(&hub, &study()).await;
-    let _received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    let _received = open_session(&mut hub, 1).await;
     let mut stored_end = async |answer| {
         send_answer(&mut hub, 1, study, answer).await;
         hub.store.answers(&study).await.unwrap()[0].until

@@ -61,6 +61,7 @@ delta = 1e-6
 columns = {}
 tables = [{ rows = true }]
 noise_multiplier = 20.0
+methods = "version14"
 answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
 "#;
 
@@ -193,7 +194,7 @@ impl HubFixture {
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 ledger: None,
-                capabilities: Default::default(),
+                capabilities: tributary_wire::Capabilities::own(),
             };
             let (frames, received) = frame_queue();
             let (agency, address) = (agency.to_owned(), "?".to_owned());

@@ -1,5 +1,5 @@
-//! Tests of job ranks in offers, and of deadlocks at nodes that ignore the rank. The rank tells a node which job may
-//! reserve privacy budget and a training slot first: the job with the lower rank.
+//! Tests of job ranks in offers. The rank tells a node which job may reserve
+//! privacy budget and a training slot first: the job with the lower rank.
 
 use super::*;
 
@@ -34,32 +34,6 @@ fn offers(fixture: &mut HubFixture, agency: usize) -> Vec<([u8; 32], Option<u64>
         _ => None,
     };
     frames.filter_map(offer).collect()
-}
-
-#[tokio::test]
-async fn younger_job_fails_if_repeated_offers_confirm_the_deadlock() {
-    let (mut fixture, older, younger) = deadlocked_jobs().await;
-    fixture.tick().await;
-    let [(first, Some(younger_rank))] = offers(&mut fixture, 0)[..] else {
-        panic!("one offer expected")
-    };
-    let [(second, Some(older_rank))] = offers(&mut fixture, 1)[..] else {
-        panic!("one offer expected")
-    };
-    assert!((first, second) == (younger, older) && older_rank < younger_rank);
-    fixture.tick().await;
-    assert_eq!(
-        fixture.state("second").await.0,
-        JobState::Training,
-        "the job must not fail before the nodes answer the repeated offers"
-    );
-    fixture.refuse(0, younger, RefusalCode::Busy).await;
-    fixture.refuse(1, older, RefusalCode::Busy).await;
-    fixture.tick().await;
-    let (state, reason) = fixture.state("second").await;
-    assert!(state == JobState::Failed && reason.contains("the node of b cannot"), "{reason}");
-    assert_eq!(fixture.state("long").await.0, JobState::Training);
-    assert_eq!(offers(&mut fixture, 1), [(older, Some(older_rank))]);
 }
 
 #[tokio::test]

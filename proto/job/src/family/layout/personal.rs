@@ -171,7 +171,8 @@ mod tests {
             (plan.layout.total(), plan.full_layout()),
             (parameter_count - personalised, &full.layout)
         );
-        assert_eq!(plan.main().vector_len as usize, parameter_count - personalised);
+        // The exact encoding has two lanes for each value.
+        assert_eq!(plan.main().vector_len as usize, 2 * (parameter_count - personalised));
         let state = personalised_job.initial_state();
         assert_eq!(
             (state.parameters.len(), state.momentum.len()),

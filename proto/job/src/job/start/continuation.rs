@@ -12,7 +12,7 @@ use crate::job::Job;
 use crate::manifest::Manifest;
 use crate::model::recounts::Recounts;
 use crate::model::state::ModelState;
-use crate::plan::{Operation, OperationPlan, Plan, PlanError};
+use crate::plan::{OperationPlan, Plan, PlanError};
 use crate::round_kinds::{Versions, stored_sums};
 use crate::spec::stage::Continuation;
 use crate::spec::{JobSpec, SecureAggregationSpec};
@@ -71,7 +71,7 @@ impl Job {
 
     /// Returns the version under which a continuation of the version `later` reads this job's statistics, if that is another.
     pub(super) fn statistics_version_for(&self, later: Version) -> Option<Version> {
-        let statistics = self.plan().for_operation(Operation::Statistics)?;
+        let statistics = self.plan().statistics()?;
         Some(statistics.version).filter(|own| *own != later && later.keeps_statistics_version())
     }
 

@@ -395,9 +395,6 @@ fn misstated_or_omitted_stages_are_refused() {
         assert!(second.verification_error(&changed(change)).contains("misstates its stages"));
     }
     assert!(changed(Vec::clear).validate().is_err(), "a job with from_job must list its stages");
-    let mut older = Manifest { version: 13, ..third.clone() };
-    (older.spec.from_job, older.spec.data.row_account) = (None, false);
-    assert!(older.validate().unwrap_err().to_string().contains("may list 0 stages"));
 }
 
 #[test]
@@ -511,4 +508,17 @@ fn an_added_target_is_refused_with_the_remedy() {
     new.data.label = label(&["fever", "rash"]);
     let error = check_continuation(&old, &new).unwrap_err().0;
     assert!(error.contains("cannot gain") && error.contains("without --from-job"), "{error}");
+}
+
+#[test]
+fn a_projects_model_stays_in_the_project() {
+    let plain = tests::job(JOB);
+    let job = tests::job(&format!("project = \"cardio\"\n{JOB}"));
+    let other = plain.spec().clone().in_project("other").unwrap();
+    for next in [plain.spec(), &other] {
+        let error = check_continuation(job.manifest(), next).unwrap_err().to_string();
+        assert!(error.contains("may be used only in project cardio"), "{error}");
+    }
+    check_continuation(job.manifest(), job.spec()).unwrap();
+    check_continuation(plain.manifest(), job.spec()).unwrap();
 }

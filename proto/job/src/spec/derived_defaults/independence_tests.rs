@@ -104,6 +104,8 @@ fn stating_the_value_of_any_default_changes_nothing() {
             let expected = resolve(&file, records);
             // Each setting is stated alone, and together with all before it.
             let mut together = file.clone();
+            // The file would otherwise become a saved job, which gets no defaults.
+            together.insert("defaults".into(), 3.into());
             for (name, key, value) in chosen_settings(&file, &expected) {
                 for stated in [&mut file.clone(), &mut together] {
                     stated.entry(&name).or_insert(Table::new().into());
@@ -132,13 +134,23 @@ fn another_learning_rate_keeps_the_optimiser() {
     assert_eq!(resolve(&sgd, 1000).training.optimiser, OptimiserKind::Sgd);
 }
 
+/// `job finish` compares a job file with a run in this way.
+#[test]
+fn a_file_is_completed_to_the_job_that_it_resolves_to() {
+    for (job, sections) in examples() {
+        let written = WrittenJob::from_toml(&draft(&job, &sections).to_string()).unwrap();
+        let run = written.resolve(&vec![30_000; written.agencies.len()]);
+        assert_eq!(written.complete_from(&run), run);
+    }
+}
+
 #[test]
 fn a_networks_schedule_follows_from_records_and_epsilon() {
     let schedule = |file: &Table, records| {
         let job = resolve(file, records);
         (job.training.rounds, job.privacy.sampling_rate)
     };
-    let mut file = draft(OWN_LOSS, PRIVATE);
+    let file = draft(OWN_LOSS, PRIVATE);
     assert_eq!(
         [600, 1600, 12_000].map(|records| schedule(&file, records)),
         [(100, 0.1), (200, 0.05), (300, 0.067)]
@@ -148,8 +160,6 @@ fn a_networks_schedule_follows_from_records_and_epsilon() {
         [400, 8000].map(|records| schedule(&draft(OWN_LOSS, NOISELESS), records)),
         [(100, 1.0), (300, 0.1)]
     );
-    file.remove("defaults");
-    assert_eq!(schedule(&file, 12_000), (100, 0.1));
 }
 
 #[test]

@@ -48,8 +48,10 @@ impl DefaultSettings {
         let scale = |rate: f32| round_to_two_digits(f64::from(rate * factor)) as f32;
         // An invalid rate is reported by itself, when the job is validated.
         let is_scaled = factor != 1.0 && factor > 0.0 && factor.is_finite();
+        // So is an invalid momentum, from which a negative rate follows.
+        let final_learning_rate = self.final_learning_rate.filter(|rate| *rate > 0.0);
         let final_learning_rate =
-            self.final_learning_rate.map(|rate| if is_scaled { scale(rate) } else { rate });
+            final_learning_rate.map(|rate| if is_scaled { scale(rate) } else { rate });
         Self { learning_rate, final_learning_rate, ..self }
     }
 

@@ -140,8 +140,6 @@ mod tests {
                 assert_eq!(rate.pretrained_learning_rate, None);
             }
         }
-        let released = trained_job(&PRIVATE.replace("= 3", "= 2"), &json!("public"));
-        assert_eq!(steps(&released).learning_rate, usual);
         let stated = format!("{PRIVATE}\ntraining.learning_rate = 0.5");
         let stated = steps(&trained_job(&stated, &json!("public")));
         assert_eq!((stated.learning_rate, stated.pretrained_learning_rate), (0.5, None));

@@ -53,8 +53,9 @@ fn explicit_settings_are_kept_and_defaults_adapt() {
     assert!(rounds.training.learning_rate > all_defaults.training.learning_rate);
     let rate = resolve("learning_rate = 0.5", "clip_norm = 3.0\n");
     assert_eq!((rate.training.learning_rate, rate.privacy.clip_norm), (0.5, 3.0));
-    // Setting only the learning rate gives a constant rate without momentum.
-    assert_eq!((rate.training.final_learning_rate, rate.training.momentum), (None, 0.0));
+    // A stated learning rate keeps the default momentum, and falls in the default proportion.
+    assert_eq!(rate.training.final_learning_rate, Some(0.05));
+    assert_eq!(rate.training.momentum, all_defaults.training.momentum);
     let momentum = resolve("momentum = 0.9", "sampling_rate = 0.25\n");
     assert_eq!((momentum.training.momentum, momentum.privacy.sampling_rate), (0.9, 0.25));
     assert!(momentum.training.learning_rate < all_defaults.training.learning_rate / 4.0);
@@ -107,7 +108,8 @@ fn rewritten_job_file_keeps_omitted_settings_omitted() {
         description.contains("rounds = ") && description.contains("clip_norm = "),
         "{description}"
     );
-    assert_eq!(describe(&WrittenJob::from_toml(JOB).unwrap(), &[300; 5]), None);
+    let saved = WrittenJob::from_toml(&copied.to_full_toml().unwrap()).unwrap();
+    assert_eq!(describe(&saved, &[300; 5]), None);
 }
 
 #[test]
@@ -176,7 +178,7 @@ fn a_head_is_scaled_unless_it_continues_a_plain_one() {
         Some(2)
     );
     assert_eq!(centring("[training]\nrounds = 8"), None);
-    for (refused, reason) in [("server.rule = 'adam'", "embedding_norm"), ("rounds = 8", "half")] {
+    for (refused, reason) in [("server.rule = 'adam'", "optimiser sgd"), ("rounds = 8", "half")] {
         let job = resolved(head(&format!("[training]\ncentring_rounds = 5\n{refused}")));
         let error = job.validate_simulated().unwrap_err().to_string();
         assert!(error.contains("centring_rounds") && error.contains(reason), "{error}");
@@ -239,5 +241,6 @@ fn text_features_of_many_classes_take_fewer_and_larger_rounds() {
     };
     assert_eq!(schedule(5, 3000), (400, 0.22));
     assert_eq!(schedule(36, 3000), (100, 0.88));
-    assert_eq!(schedule(36, 100_000), (400, 0.1));
+    // Larger tables get fewer passes.
+    assert_eq!(schedule(36, 100_000), (400, 0.04));
 }

@@ -117,7 +117,7 @@ mod tests {
     use crate::spec::LocalSpec;
 
     fn job(mode: PrivacyMode, strategy: StrategySpec) -> JobSpec {
-        let mut job = JobSpec::from_toml(JOB).unwrap();
+        let mut job = JobSpec::from_full_toml(JOB).unwrap();
         let local = "epochs = 1\nbatch_size = 8\nlearning_rate = 0.1";
         let has_local = matches!(mode, PrivacyMode::Silo | PrivacyMode::None);
         job.training.local = has_local.then(|| toml::from_str::<LocalSpec>(local).unwrap());

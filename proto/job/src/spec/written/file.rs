@@ -74,6 +74,14 @@ impl WrittenJob {
         derived.map(|(_, section, key)| (section, key)).chain(self.derived_steps()).collect()
     }
 
+    /// Returns the stated settings that [`JobSpec::to_full_toml`] leaves out because they are off, as `section.key`. A job file
+    /// must keep them, or they would get their defaults.
+    #[must_use]
+    pub fn settings_turned_off(&self) -> Vec<String> {
+        let values = self.unserialised_values(&self.outline());
+        values.into_iter().map(|(section, key, _)| format!("{section}.{key}")).collect()
+    }
+
     /// Returns the values that serialisation leaves out, for the stated settings that would then get another default.
     fn unserialised_values(&self, job: &JobSpec) -> Vec<(&'static str, &'static str, Value)> {
         let mut values = Vec::new();

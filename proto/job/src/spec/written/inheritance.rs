@@ -71,6 +71,7 @@ impl WrittenJob {
             training.pretrained_learning_rate.or(run.training.pretrained_learning_rate);
         training.new_layers =
             training.new_layers.take().or_else(|| run.training.new_layers.clone());
+        training.min_weight_share = training.min_weight_share.or(run.training.min_weight_share);
         training.recount = training.recount.or(run.training.recount);
         training.count_unusable_files =
             training.count_unusable_files.or(run.training.count_unusable_files);

@@ -12,6 +12,13 @@ impl WrittenJob {
         !self.is_complete
     }
 
+    /// Gives a query today's statistical methods. A file that was written by hand names none, which means the oldest.
+    pub fn use_current_query_methods(&mut self) {
+        if let Some(query) = self.query.take_if(|query| !query.has_current_methods()) {
+            self.query = Some(query.with_current_methods());
+        }
+    }
+
     /// Returns the derived settings of the training steps, as (section, key).
     pub(super) fn derived_steps(&self) -> Vec<(&'static str, &'static str)> {
         let names = [

@@ -71,7 +71,7 @@ fn rounds_on_held_out_records_use_most_of_the_budget_without_raising_the_trainin
         for sections in
             [EVALUATION, EVALUATION_EVERY_ROUND, &with_fairness(EVALUATION_EVERY_ROUND, "")]
         {
-            let job = job(epsilon, sections);
+            let job = keyed(&job_toml(epsilon, sections), 1000);
             let share = budget_share(&job, &[Statistics, Evaluation, Fairness]);
             assert!((0.93..=0.95).contains(&share), "{epsilon}, {sections}: {share}");
             let plan = plan(&job);
@@ -96,7 +96,7 @@ fn without_a_key_the_rounds_on_held_out_records_take_a_quarter_of_the_budget() {
 #[test]
 fn attribution_takes_a_small_share_from_training() {
     use Operation::{Attribution, Direction, Evaluation, Fairness, Statistics};
-    let job = job(0.3, &with_fairness(EVALUATION, "attribution = true"));
+    let job = keyed(&job_toml(0.3, &with_fairness(EVALUATION, "attribution = true")), 1000);
     let attribution_share = budget_share(&job, &[Direction, Attribution]);
     // The share is at most `ATTRIBUTION_SHARE` (0.08).
     assert!((0.078..=0.08).contains(&attribution_share), "{attribution_share}");
@@ -146,8 +146,11 @@ fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
         .replace("[privacy]", "[privacy]\nstatistics_noise_multiplier = 9.0");
     let job = keyed(&explicit, 1000);
     assert_eq!([Statistics, Evaluation].map(|kind| noise(&plan(&job), kind)), [9.0, 6.0]);
-    let share = budget_share(&job, &[Statistics, Evaluation, Fairness]);
+    let derived = keyed(&explicit.replace("noise_multiplier = 6.0", ""), 1000);
+    let share = budget_share(&derived, &[Statistics, Evaluation, Fairness]);
     assert!((0.93..=0.95).contains(&share), "{share}");
+    // Stating the noise of the evaluation does not enlarge the share of the fairness round.
+    assert_eq!(noise(&plan(&job), Fairness), noise(&plan(&derived), Fairness));
     // Planning rejects an explicit noise multiplier so small that the job would exceed its target epsilon.
     let excessive = JobSpec::from_toml(&explicit.replace("= 6.0", "= 1.0")).unwrap();
     assert!(Plan::expected(&excessive, &[1000; 5], false).is_err());
