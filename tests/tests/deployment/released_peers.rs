@@ -22,7 +22,8 @@ const NEW_MANIFEST: u32 = 19;
 
 const CODEBOOK: &str = "key = 'stay'\ncolumns.x.number = { min = 0, max = 9 }\ncolumns.y.category.values = ['yes', 'no']\n";
 
-const JOB: &str = "name = 'mixed'\ndescription = 'd'\nagencies = ['a', 'b', 'c']\ndataset = 'visits'\n\
+/// Release 0.9.0 needs `defaults = 3` to choose its newest manifest version.
+const JOB: &str = "defaults = 3\nname = 'mixed'\ndescription = 'd'\nagencies = ['a', 'b', 'c']\ndataset = 'visits'\n\
     data.label = { column = 'y', positive = 'yes', negative = 'no' }\n\
     data.features = [{ kind = 'numeric', column = 'x', min = 0.0, max = 9.0 }]\n\
     model = { family = 'mlp', hidden = [] }\ntraining.rounds = 20\nevaluation.holdout = 0.2\n\
@@ -38,6 +39,8 @@ struct Mixed {
     /// By data directory.
     daemons: BTreeMap<String, Process>,
     roster: String,
+    /// Whether upgraded nodes serve a released aggregator, which cannot verify their cards.
+    drops_cards: bool,
     released: std::path::PathBuf,
     folder: tempfile::TempDir,
 }
@@ -50,7 +53,9 @@ impl Mixed {
         };
         let (released, folder) =
             (tributary_tests::root().join(released), tempfile::tempdir().unwrap());
-        let mut mixed = Self { daemons: BTreeMap::new(), roster: String::new(), released, folder };
+        let drops_cards = aggregator == OLD && nodes.contains(&NEW);
+        let mut mixed =
+            Self { drops_cards, daemons: BTreeMap::new(), roster: String::new(), released, folder };
         expect_words("the released program", &mixed.run(OLD, "--version").ok(), &[" 0.9.0 "]);
         let rows: String = (0..300)
             .map(|row| format!("s{},{},{}\n", 7 * row, row % 9, ["yes", "no"][row % 2]))
@@ -149,7 +154,9 @@ impl Mixed {
         eventually("the client sees the cards", SHORT_TIMEOUT, || {
             let text = self.ask(NEW, "catalogue search --json").ok();
             let mut entries: Vec<Value> = serde_json::from_str(&text).unwrap();
-            entries.retain(|entry| entry["card"]["key"] == "stay" && entry["connected"] == true);
+            entries.retain(|entry| {
+                entry["connected"] == true && (entry["card"]["key"] == "stay" || self.drops_cards)
+            });
             (entries.len() == self.daemons.len() - 1).then_some(()).ok_or(text)
         });
     }
@@ -305,9 +312,6 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
         mixed.wait_for_release(NEW, agency);
     }
     assert!(mixed.budget(NEW, "a").0 >= spent, "the charges stay");
-    for command in ["job list --data-dir central", "node budget show --data-dir a"] {
-        mixed.run(OLD, command).refused(&["newer"]);
-    }
     mixed.wait_for_cards();
 
     let before = mixed.evidence(&interrupted, OLD_MANIFEST);
@@ -324,4 +328,10 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
 
     mixed.ask(NEW, &format!("job resume {queued}")).ok();
     mixed.finish(&queued, NEW_MANIFEST);
+
+    // The released programs would fail the jobs that they cannot read, so they must not open the upgraded databases.
+    for (directory, command) in [("central", "job list"), ("a", "node budget show")] {
+        mixed.stop(directory);
+        mixed.run(OLD, &format!("{command} --data-dir {directory}")).refused(&["newer version"]);
+    }
 }

@@ -56,7 +56,7 @@ impl Client {
     }
 
     /// Checks that the aggregator is not older than this client.
-    async fn check_version(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn check_version(&mut self) -> anyhow::Result<()> {
         let found = match self.client.show_version(v1::VersionRequest {}).await {
             Err(status) if status.code() == Code::Unimplemented => None,
             reply => Some(reply.map_err(status_to_error)?.into_inner().manifest_version),

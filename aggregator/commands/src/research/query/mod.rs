@@ -238,6 +238,8 @@ impl Query {
 /// As [`find_entries`], but if the aggregator's service is not running, no agency counts as disconnected, because the
 /// database's record of which nodes are connected is stale.
 async fn find_current_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
+    // An older aggregator drops the cards of upgraded nodes, which would give a misleading error.
+    client.check_version().await?;
     let mut entries = find_entries(client, table).await?;
     if !client.is_service_running()? {
         entries.iter_mut().for_each(|entry| entry.report.away = false);
