@@ -284,10 +284,7 @@ fn card_of_an_unmasked_run_without_noise_omits_min_survivors() {
         scenario.conditions.participation.cohort = Some(3);
     });
     let card = std::fs::read_to_string(dir.path().join("model-card.md")).unwrap();
-    assert!(
-        card.contains(" declared records together.\n") && !card.contains("sum included at least"),
-        "{card}"
-    );
+    assert!(card.contains(" declared records in total.\n") && !card.contains("at least"), "{card}");
     verify(dir.path(), None).unwrap();
     // The privacy statement says that this run used neither noise nor masking.
     let statement = |folder: &Path| {
@@ -318,8 +315,8 @@ fn non_private_run_with_a_first_round_dropout_verifies() {
         };
         scenario.conditions.faults = vec![fault("isle", 0, 1), fault("north", 5, 6)];
     });
-    // Rounds in which a node crashed were repeated with all agencies.
-    assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds + 2));
+    // Each round waited for the node that had crashed.
+    assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds));
     assert!(summary.survivors.iter().all(|survivors| survivors.len() == 5));
     assert_eq!((summary.epsilon, summary.mode.as_str()), (None, "none"));
     let verdict = verify(dir.path(), None).unwrap().to_string();
@@ -357,7 +354,7 @@ fn scaffold_survives_dropouts_and_verifies() {
         };
         scenario.conditions.faults = vec![fault("isle", 3, 4), fault("north", 6, 7)];
     });
-    assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds + 2));
+    assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds));
     let verdict = verify(dir.path(), None).unwrap().to_string();
     assert!(verdict.contains("11 of 11 certified"), "{verdict}");
     let state = Replay::verify(&RunDir::find(dir.path()).unwrap()).unwrap().state;
@@ -395,7 +392,7 @@ fn personalised_layer_stays_at_each_agency() {
         scenario.conditions.faults =
             vec![Fault { agency: "isle".into(), from_round: 3, to_round: Some(5) }];
     });
-    assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds + 1));
+    assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds));
     // The shared first layer has 64 parameters, and the personalised last layer has 9.
     assert_eq!((summary.parameters, summary.learning_curve.len()), (64 + 9, 1));
     let (quality, best) = (summary.quality(), summary.best_silo().unwrap().1);

@@ -13,7 +13,7 @@ description = "Learn an effect of the month, for a test."
 agencies = ["north", "east", "south"]
 dataset = "stays"
 model = { family = "mlp", hidden = [] }
-training = { rounds = 8, learning_rate = 4.0, calibration_rounds = 0 }
+training = { rounds = 8, learning_rate = 4.0, final_learning_rate = 4.0, momentum = 0.0, calibration_rounds = 0 }
 privacy = { mode = "record", epsilon = 1.0, delta = 1e-6, clip_norm = 1.0, sampling_rate = 0.5 }
 
 [data]

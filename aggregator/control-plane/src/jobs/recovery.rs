@@ -205,7 +205,10 @@ mod tests {
         let plain = Manifest::from_canonical(&manifest(JobSpec::from_toml(text).unwrap())).unwrap();
         let mut spec = WrittenJob::from_toml(&format!("{text}\n[evaluation]\n")).unwrap();
         spec.choose_rounds(40);
-        let spec = spec.resolve(&[1000; 5]);
+        // Up to version 15, a job without a key divided its budget as one with a key does.
+        spec.data.key_column = (version <= 15).then(|| "id".to_owned());
+        let mut spec = spec.resolve(&[1000; 5]);
+        (spec.data.key_column, spec.data.canonical_split) = (None, None);
         let job = Job::new(Manifest { version, spec, ..plain }).unwrap();
         let snapshot = json!({
             "epoch": 1, "epoch_members": [], "completed": completed, "next_attempt": 0, "spent": completed,

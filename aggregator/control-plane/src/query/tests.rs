@@ -566,7 +566,7 @@ fn deferrals_are_reported_once_and_short_waits_not_at_all() {
     assert_eq!(late, ["waiting for ua (agencies look at the offer)"]);
     status.step += "; not yet: va (not-approved), hp (outside-hours: until 2027-01-01T20:00:00Z), \
                     dl (technical problem there: the dataset cannot be read now)";
-    let status = from_older_aggregator(&status);
+    status.deferrals = tributary_wire::reasons::stored::parse_deferrals(&status.step);
     let lines = messages.new_lines(&status, soon);
     assert!(lines[0].starts_with("va is waiting for approval: "), "{lines:?}");
     assert!(

@@ -205,7 +205,6 @@ async fn call(
                         job_toml,
                         from_job: from.to_owned(),
                         manifest_version: tributary_job::manifest::MANIFEST_VERSION,
-                        ..Default::default()
                     }
                 });
             unary!(submit_job, first) + &unary!(submit_job, second)
@@ -246,7 +245,9 @@ async fn call(
         "ListProjects" => streaming!(list_projects, v1::ListProjectsRequest {}),
         // The control plane's `projects::tests` covers `SearchCatalogue` and `RequestAccess`. `IssueToken`, `Revoke`,
         // `WaiveModel`, `PromoteModel`, `RecallModel` and `ChangeProject` are for operators only.
-        "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
+        "ShowVersion" | "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => {
+            return None;
+        }
         "IssueToken" | "Revoke" | "WaiveModel" | "PromoteModel" | "RecallModel"
         | "ChangeProject" => {
             return None;

@@ -47,7 +47,12 @@ clip_norm = 1.0
 sampling_rate = 0.1
 "#;
 
-const QUERY: &str = r#"
+/// [`QUERY_FILE`] as the aggregator stores it.
+fn query() -> String {
+    tributary_job::JobSpec::from_toml(QUERY_FILE).unwrap().to_full_toml().unwrap()
+}
+
+const QUERY_FILE: &str = r#"
 name = "query-toy"
 description = "How many rows there are."
 agencies = ["a", "b", "c", "d", "e"]
@@ -114,7 +119,7 @@ impl HubFixture {
         let [ReceivedFrame::Offer(training_job)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
         };
-        fixture.hub.store.submit("short", "query-toy", QUERY, "local", 2, None).await.unwrap();
+        fixture.hub.store.submit("short", "query-toy", &query(), "local", 2, None).await.unwrap();
         fixture.tick().await;
         let [ReceivedFrame::Offer(query_job)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
@@ -132,7 +137,7 @@ impl HubFixture {
         for agency in 0..AGENCIES.len() - 1 {
             fixture.answer(agency, first, JobDecision::Accepted).await;
         }
-        fixture.hub.store.submit("next", "query-toy", QUERY, "local", 3, None).await.unwrap();
+        fixture.hub.store.submit("next", "query-toy", &query(), "local", 3, None).await.unwrap();
         (fixture, first)
     }
 
@@ -356,7 +361,7 @@ async fn study_job_requires_a_source_statement_from_every_agency() {
         fixture.cancel("short").await;
         fixture.cancel("long").await;
         fixture.take_frames();
-        let query = format!("study = \"{}\"\n{QUERY}", "77".repeat(32));
+        let query = format!("study = \"{}\"\n{}", "77".repeat(32), query());
         let store = &fixture.hub.store;
         store.submit("studied", "query-toy", &query, "local", 3, None).await.unwrap();
         fixture.tick().await;
@@ -545,7 +550,7 @@ async fn waiting_query_limit_holds_across_a_restart() {
     for i in 1..MAX_WAITING_QUERIES {
         fixture.refuse(4, newest, RefusalCode::NotApproved).await;
         let (store, id) = (&fixture.hub.store, format!("question-{i}"));
-        store.submit(&id, "query-toy", QUERY, "local", 4, None).await.unwrap();
+        store.submit(&id, "query-toy", &query(), "local", 4, None).await.unwrap();
         fixture.tick().await;
         let [ReceivedFrame::Offer(next)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
@@ -553,7 +558,7 @@ async fn waiting_query_limit_holds_across_a_restart() {
         newest = next;
     }
     fixture.refuse(4, newest, RefusalCode::NotApproved).await;
-    fixture.hub.store.submit("more", "query-toy", QUERY, "local", 5, None).await.unwrap();
+    fixture.hub.store.submit("more", "query-toy", &query(), "local", 5, None).await.unwrap();
     fixture.tick().await;
     assert_eq!(fixture.take_frames(), []);
     assert_eq!(fixture.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
@@ -575,7 +580,7 @@ async fn study_is_offered_before_the_job_that_names_it() {
     let stored =
         StoredStudy { hash, text, submitter: "researcher/ada".into(), at: 3, ended_at: None };
     fixture.hub.store.put_study(&stored).await.unwrap();
-    let job = format!("study = \"{}\"{QUERY}", hex::encode(hash));
+    let job = format!("study = \"{}\"\n{}", hex::encode(hash), query());
     fixture.hub.store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
     fixture.tick().await;
     // The study's offer must also be sent before the job's offer after a reconnection, because an agency may have been

@@ -60,7 +60,7 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
     tributary_control_plane::projects::change(&store, create, "local", &actor()).await.unwrap();
     let charter = store.studies().await.unwrap()[0].hash;
     let first = fixture.request_study("first").await;
-    let job = format!("project = \"cardio\"\nstudy = \"{}\"{QUERY}", hex::encode(first));
+    let job = format!("project = \"cardio\"\nstudy = \"{}\"\n{}", hex::encode(first), query());
     store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
     for agency in 0..LAST_AGENCY {
         fixture.answer_study(agency, charter, StudyAnswer::Approved).await;
