@@ -108,8 +108,8 @@ fn replay_rounds(
     rounds: &[RoundEntry],
     mut state: ModelState,
 ) -> ModelState {
-    for (number, entry) in rounds.iter().enumerate() {
-        assert_eq!(entry.round as usize, number, "rounds are certified in order");
+    for (number, entry) in (job.plan().first_round..).zip(rounds) {
+        assert_eq!(entry.round, number, "rounds are certified in order");
         let qc = certificate(job, entry);
         let operation = job.plan().operation(entry.round).expect("a planned round");
         let modular_sum =

@@ -8,7 +8,6 @@ from __future__ import annotations
 import copy
 import inspect
 import itertools
-import json
 import math
 import re
 from collections import Counter

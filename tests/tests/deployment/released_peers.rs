@@ -258,7 +258,9 @@ fn an_outdated_node_stays_a_member_and_only_its_own_jobs_wait() {
     expect_words("the draft", &draft, &[r#"agencies = ["a", "b", "c"]"#]);
     assert_eq!(mixed.budget(OLD, "d"), spent);
 
+    mixed.stop("d");
     mixed.run(OLD, "node renew --data-dir d").ok();
+    mixed.serve_node(OLD, "d");
     mixed.run(NEW, "model recall mixed@1 --reason 'wrong labels' --data-dir central").ok();
     eventually("the outdated node knows of the recall", SHORT_TIMEOUT, || {
         let said = mixed.run(OLD, "node model list --data-dir d").ok();

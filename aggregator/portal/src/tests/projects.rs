@@ -234,6 +234,7 @@ async fn call(
                 list_studies,
                 v1::ListStudiesRequest {
                     spending_of: hex::decode(study).unwrap(),
+                    capabilities: tributary_wire::Capabilities::own().names(),
                     ..Default::default()
                 }
             )

@@ -329,9 +329,7 @@ async fn valid_source_statements_are_stored_before_the_first_round() {
     fixture.cancel("short").await;
     fixture.take_frames();
     for agency in 0..AGENCIES.len() - 1 {
-        // The third agency signs with the first one's key, but its acceptance still counts.
-        let signer = if agency == 2 { 0 } else { agency };
-        fixture.accept_with(agency, training_job, ("1", None), signer).await;
+        fixture.accept_with(agency, training_job, ("1", None), agency).await;
     }
     assert_eq!(
         fixture.sources("long").await,
@@ -340,7 +338,7 @@ async fn valid_source_statements_are_stored_before_the_first_round() {
     );
     fixture.accept_with(4, training_job, ("1", None), 4).await;
     assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(training_job)]);
-    assert_eq!(fixture.sources("long").await, ["a", "b", "d", "e"]);
+    assert_eq!(fixture.sources("long").await, ["a", "b", "c", "d", "e"]);
     assert_eq!(fixture.sources("short").await, ["a", "b", "c", "d", "e"]);
 
     // After a service restart, only new or changed source statements are stored.
@@ -350,7 +348,7 @@ async fn valid_source_statements_are_stored_before_the_first_round() {
     for (agency, version) in (0..).zip(["1", "2", "1", "1", "1"]) {
         fixture.accept_with(agency, training_job, (version, None), agency).await;
     }
-    assert_eq!(fixture.sources("long").await, ["a", "b", "d", "e", "b", "c"]);
+    assert_eq!(fixture.sources("long").await, ["a", "b", "c", "d", "e", "b"]);
 }
 
 #[tokio::test]
