@@ -328,7 +328,7 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
     let epsilon = statement["model"]["epsilon"].as_f64().unwrap();
     assert!((0.49..=0.5).contains(&epsilon), "{epsilon}");
 
-    mixed.ask(NEW, &format!("job resume {queued}")).ok();
+    mixed.run(NEW, &format!("job resume {queued} --data-dir central")).ok();
     mixed.finish(&queued, NEW_MANIFEST);
 
     // The released programs would fail the jobs that they cannot read, so they must not open the upgraded databases.
