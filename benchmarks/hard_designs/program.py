@@ -56,7 +56,12 @@ class Program:
         return result
 
     def call(self, words: list[str]) -> Any:
-        """Returns a command's JSON output. A refusal is an object with the key `refused`."""
+        """Returns a command's JSON output. A refusal is an object with the key `refused`.
+
+        The designs have faulty tables on purpose, so a withheld result is shown too, with its reasons among the warnings.
+        """
+        if "--data" in words:
+            words = [*words, "--show-withheld"]
         done = subprocess.run(
             [str(self.executable), *words, "--format", "json"],
             capture_output=True,

@@ -16,6 +16,7 @@ DIFFERS_FROM_EXACT = "differs from the exact one"
 #: Warnings with these words excuse no miss. They say nothing against the terms that are shown, or need local files.
 NO_EXCUSES = (
     "Withheld:",
+    "UNRELIABLE:",
     "Left out for",
     "is missing. The result describes only rows that have a value",
     "has far more rows than the others",

@@ -80,13 +80,14 @@ fn frequent_attenders() -> Tables {
 }
 
 #[test]
-fn a_rate_states_its_limit_and_warns_until_the_limit_is_raised() {
+fn a_rate_states_its_limit_and_is_withheld_until_the_limit_is_raised() {
     let tables = frequent_attenders();
     let rates = |options: &str| {
         let command = format!("rates --person id --time-in days {options}");
         tables.analyse(&command, "Surv(start, stop, event) ~ 1")
     };
-    let limited = rates("--epsilon 1 --seed 1");
+    let limited = rates("--epsilon 1 --seed 1 --show-withheld");
+    assert_eq!(limited["unreliable"], true);
     assert!(mentions(&limited["row_account"]["summary"], "limited: each person to"), "{limited}");
     assert!(mentions(&limited["warnings"], DIFFERS), "{limited}");
     let raised = rates("--epsilon 4 --seed 1 --max-events 100");
@@ -95,13 +96,14 @@ fn a_rate_states_its_limit_and_warns_until_the_limit_is_raised() {
 }
 
 #[test]
-fn a_sum_over_sampled_rows_is_compared_with_that_over_all_rows() {
+fn a_query_uses_all_rows_of_a_person_unless_its_author_limits_them() {
     let tables = frequent_attenders();
-    for (limit, warns) in [(1, true), (31, false)] {
-        let options =
-            format!("query --data . --epsilon 4 --seed 1 --person id --records-per-person {limit}");
-        let (_, said) = tables.call(&options, &["SELECT SUM(event) FROM t"]);
-        assert_eq!(said.contains(DIFFERS), warns, "{said}");
+    for (limit, expected) in [("", 3658.0), (" --records-per-person 1", 3000.0)] {
+        let options = format!("query --data . --epsilon 4 --seed 1 --person id{limit}");
+        let (rows, _) = tables.call(&options, &["SELECT COUNT(*) AS n FROM t"]);
+        let [low, high] = ["n_low", "n_high"].map(|end| rows[0][end].as_f64().unwrap());
+        // A 95 % interval misses once in twenty times, so allow twice its half-width.
+        assert!(((low + high) / 2.0 - expected).abs() < high - low && high - low < 300.0, "{rows}");
     }
 }
 
@@ -161,8 +163,10 @@ fn strata_that_lose_their_weight_are_in_the_row_account_and_in_a_warning() {
         let days = (-1000.0 * random.uniform().ln() / effect.exp()).ceil();
         format!("h{hospital},{treated},{},{}\n", days.min(800.0), u8::from(days < 800.0))
     });
-    let fit = tables
-        .analyse("regress --epsilon 1 --seed 1", "Surv(days, died) ~ treated + strata(hospital)");
+    let fit = tables.analyse(
+        "regress --epsilon 1 --seed 1 --show-withheld",
+        "Surv(days, died) ~ treated + strata(hospital)",
+    );
     assert!(mentions(&fit["row_account"]["limits"], "small or empty strata"), "{fit}");
     for text in ["mainly the larger strata", DIFFERS] {
         assert!(mentions(&fit["warnings"], text), "{}", fit["warnings"]);

@@ -55,12 +55,12 @@ fn overlap_weights_need_the_condition_of_their_propensity_model() {
 }
 
 #[test]
-fn rates_warn_of_follow_up_in_completed_years() {
+fn rates_of_follow_up_in_completed_years_are_withheld() {
     let folder = write_tables();
-    for (time, warns) in [("years(entry, exit)", true), ("(exit - entry)/365.25", false)] {
+    for (time, is_withheld) in [("years(entry, exit)", true), ("(exit - entry)/365.25", false)] {
         let output = analyse(folder.path(), &["rates", &format!("Surv({time}, died) ~ 1")]);
-        assert!(output.status.success(), "{output:?}");
-        assert_eq!(says(&output, "only completed years"), warns, "{output:?}");
+        assert_eq!(output.status.success(), !is_withheld, "{output:?}");
+        assert_eq!(says(&output, "only completed years"), is_withheld, "{output:?}");
     }
 }
 
@@ -71,6 +71,9 @@ fn a_negative_follow_up_and_values_outside_the_breaks_are_explained() {
         let formula = "Surv(exit - entry - 400, died) ~ cut(age, c(50, 70, Inf))";
         let output = analyse(folder.path(), &[command, &[formula]].concat());
         assert!(says(&output, "is negative") && !says(&output, "half a day"), "{output:?}");
+        assert!(says(&output, "is withheld"), "{output:?}");
+        // The user has stated the breaks.
+        let output = analyse(folder.path(), &[command, &[&formula.replace(" - 400", "")]].concat());
         let report = String::from_utf8_lossy(&output.stdout);
         assert!(report.contains("a value of age outside (50,Inf]"), "{output:?}");
     }

@@ -2,10 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+use tributary_analysis_client::SqlQuery;
 use tributary_catalogue::{DatasetCard, RegistrationFacts};
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::{Noise, PreparedQuery};
-use tributary_sql::{Forecast, ParsedQuery};
+use tributary_sql::Forecast;
 use tributary_wire::control::CatalogueEntry;
 
 use tributary_federation::query::QueryRequest;
@@ -44,7 +45,7 @@ fn forecast_for_agencies(agencies: usize, noise: Noise) -> Forecast {
         Entry { report, card: Some(DatasetCard::from_toml(card, facts).unwrap()) }
     };
     let entries: Vec<Entry> = (0..agencies).map(entry).collect();
-    let query = ParsedQuery::parse(SQL).unwrap();
+    let query = SqlQuery::parse(SQL, &[]).unwrap();
     let prepared = PreparedQuery::new(None, None, &query, &entries, None, noise).unwrap();
     prepared.forecast(&prepared.connected_agencies()).unwrap()
 }
@@ -70,6 +71,7 @@ fn simulated_and_real_forecasts_are_equal() {
             noise: 20.0,
             epsilon: None,
             person: None,
+            records_per_person: None,
             seed: None,
         };
         if agencies < 3 {

@@ -251,7 +251,10 @@ fn conversations_are_drafted_checked_and_tuned() {
     run_and_capture(folder, &[&new_arguments[..], &["none"]].concat());
     let job = fs::read_to_string(folder.join("job/job.toml")).unwrap();
     fs::write(folder.join("job/job.toml"), job + "[training]\nlearning_rate = 0.02\n").unwrap();
-    run_and_capture(folder, &["run", "job/scenario.toml", "--out", "out", "--no-comparisons"]);
+    run_and_capture(
+        folder,
+        &["run", "job/scenario.toml", "--out", "out", "--no-comparisons", "--show-withheld"],
+    );
     let summary: Value =
         serde_json::from_slice(&fs::read(folder.join("out/summary.json")).unwrap()).unwrap();
     let curve = summary["learning_curve"].as_array().unwrap();

@@ -106,7 +106,16 @@ def split_words(text: str, keeps_whole_words: bool) -> Iterator[tuple[str, float
     yield from whole_words
 
 
-def read_elements(inside: str) -> list[str] | None:
+def list_nulls(cell: str) -> tuple[str, ...]:
+    """How the notation of a list writes a missing element. Elsewhere NA may be sodium or Namibia."""
+    if cell.startswith("c("):
+        return ("NA", "NULL")
+    if cell.startswith("{") and not re.search(r"[{,]\s*('|np\.)", cell):
+        return tuple(re.findall("(?i)null", cell))
+    return ("null", "NULL", "None", "nan", "<NA>")
+
+
+def read_elements(inside: str, nulls: tuple[str, ...]) -> list[str] | None:
     """The elements between a list's brackets, or None if the list is nested, abridged or cut off."""
     quoted, bare = r""""((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'""", r"""([^\s,;|"'\[{:][^,;|\n\r\t]*?(?=[,;|\n\r\t]|(?(1)\)|$)))"""
     # The first group marks a type around the element, as NumPy writes it: np.str_('R50').
@@ -121,7 +130,7 @@ def read_elements(inside: str) -> list[str] | None:
             codes.append(re.sub(r"(?s)\\(.)", r"\1", found[2] or found[3] or ""))
         elif all(re.fullmatch(f"{PLAIN_NUMBER}|True|False", word) for word in text.split()):
             codes += text.split()
-        elif text.strip() not in ("null", "NULL", "None", "nan", "NA"):
+        elif text.strip() not in nulls:
             codes.append(text)
     return codes
 
@@ -144,7 +153,7 @@ def read_codes(cell: str) -> list[str] | None:
         # A code may begin with brackets of its own, as `[X]Depression` and `(other)` do.
         if is_quoted or not tail or opening in head:
             if rest.endswith(closing) and (opening != "(" or is_quoted or rest == ")" or "," in rest):
-                return read_elements(rest[:-1])
+                return read_elements(rest[:-1], list_nulls(cell))
             if opening != "(" or is_quoted:
                 return None
     parts = [part.split(",") for part in re.split(r"[;|\n\r\t]", cell)]
@@ -260,7 +269,8 @@ class Column:
         self.mapped_index, markers = Values(list(self.mapped)), [*markers, *(text.strip() for text in rule.get("missing", []))]
         place = f"reading.card.columns.{feature['column']}"
         category, number = card.get("category", {}), card.get("number", {})
-        check_keys(card, "missing category number", place)
+        check_keys(card, "missing category number codes", place)
+        self.valid = card.get("codes", {})
         check_keys(category, "values codes", f"{place}.category")
         check_keys(number, "min max coded", f"{place}.number")
         self.feature, self.markers, self.listed = feature, markers, Values(feature.get("values", []))
@@ -301,7 +311,17 @@ class Column:
         cell = cell.strip() if lists_codes(self.feature) else cell
         if lists_codes(self.feature) and read_codes(cell) is None:
             raise ValueError("has a list that is nested or cut off: write its codes between semicolons")
-        return None if cell.lower() in MISSING else cell
+        if cell.lower() in MISSING:
+            return None
+        if self.valid and not all(map(self.is_valid, read_codes(cell) or [])):
+            raise ValueError("has a code that the model's card does not allow: use the coding system of the training data")
+        return cell
+
+    def is_valid(self, code: str) -> bool:
+        """Whether the card lists a code, or its pattern matches it."""
+        code, pattern = code.strip(), self.valid.get("pattern")
+        is_listed = code.lower() in map(str.lower, self.valid.get("values", []))
+        return not code or is_listed or bool(pattern and re.fullmatch(pattern, code, re.IGNORECASE))
 
     def map_code(self, text: str) -> str:
         """Applies the mapping's table of values. Other spellings match only if unlisted codes become missing."""

@@ -41,6 +41,14 @@ class Predictions(unittest.TestCase):
         loss = -numpy.log(numpy.where(right, said, 1 - said.astype(float))).mean()
         self.assertAlmostEqual(loss, self.run_.summary["learning_curve"][-1]["test_log_loss"], 6)
 
+    def test_an_unusable_column_is_an_error_unless_the_caller_insists(self):
+        rows = self.rows.assign(kind=self.rows["kind"].str[0])
+        with self.assertRaisesRegex(tributary.SimulationError, '(?s)"kind".*show_withheld') as caught:
+            self.run_.model.predict(rows)
+        self.assertEqual(caught.exception.error_code, "result_withheld")
+        with self.assertWarns(tributary.TributaryWarning):
+            self.assertEqual(len(self.run_.model.predict(rows, show_withheld=True)), len(rows))
+
     def test_several_targets_have_named_columns_and_the_scores_of_the_summary(self):
         kinds = FEATURES[2]["values"]
         targets = [{"column": "y", "positive": "1", "negative": "0"}, {"column": "kind", "classes": kinds}]

@@ -41,7 +41,7 @@ def people(count, seed):
     rows = []
     for _ in range(count):
         dose, age = draw.randrange(15) / 10, draw.randrange(100)
-        town = draw.choice(["x", "y", "z", "elsewhere"])
+        town = draw.choice(["x", "y", "z"] * 12 + ["elsewhere"])
         rate = dose + (town == "y") + age / 100
         rows.append(
             {

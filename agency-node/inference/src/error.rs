@@ -18,6 +18,9 @@ pub enum InferenceError {
     /// A table is missing or does not fit the model.
     #[error("data: {0}")]
     Data(String),
+    /// The result may be wrong.
+    #[error("{0}")]
+    Withheld(#[source] tributary_messages::withheld::Withheld),
     /// An option is invalid.
     #[error("{0}")]
     Settings(String),

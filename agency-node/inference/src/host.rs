@@ -132,7 +132,8 @@ fn check_timedeltas(
     if !rules.has_timedeltas_in_days() {
         return Ok(());
     }
-    match records.find_timedeltas_without_unit(&Vec::from_iter(column_names(spec))) {
+    let columns = Vec::from_iter(column_names(spec));
+    match records.find_timedeltas_in_other_unit(&columns) {
         None => Ok(()),
         Some(column) => Err(InferenceError::Settings(format!(
             "the model has learned time spans in days, but column {column:?} would be read in the unit that its file stores: add \

@@ -45,6 +45,9 @@ pub struct Options {
     /// analysis.
     #[arg(plan_option())]
     pub plan: bool,
+    /// Show a result that is withheld because it may be wrong, and mark it as unreliable.
+    #[arg(long)]
+    pub show_withheld: bool,
     /// The output format.
     #[command(flatten)]
     pub output: Output<OutputFormat>,

@@ -2,7 +2,7 @@
 
 use std::iter::{once, repeat};
 
-use tributary_analysis_rounds::account::RowAccount;
+use tributary_analysis_rounds::account::{Item, RowAccount};
 use tributary_analysis_rounds::{Analysis, Context, PublishedSum};
 use tributary_render::Section;
 use tributary_sql::{SIMULATION_CELL, SIMULATION_COLUMN, SIMULATION_NOTE};
@@ -60,6 +60,10 @@ pub struct Report {
     pub row_account: Option<RowAccount>,
     /// The estimator's limits, which become [`RowAccount::limits`].
     pub limits: Vec<String>,
+    /// The reasons for which the result is withheld, each with its remedy. [`Self::judged`] completes them.
+    pub doubts: Vec<String>,
+    /// The entries of the row account that cannot mislead, because this result shows them or its author has asked for them.
+    pub harmless: Vec<Item>,
 }
 
 impl Report {
@@ -74,13 +78,17 @@ impl Report {
         let note = SIMULATION_NOTE.to_owned();
         self.figure = self.figure.map(|figure| figure.with_captions(std::slice::from_ref(&note)));
         self.notes.push(note);
+        self.add_csv_column(SIMULATION_COLUMN, SIMULATION_CELL);
+        self
+    }
+
+    /// Adds a last column that has the same text in every row.
+    pub(crate) fn add_csv_column(&mut self, name: &str, cell: &str) {
         let width = self.csv.iter().map(Vec::len).max().unwrap_or(0);
-        let cells = once(SIMULATION_COLUMN).chain(repeat(SIMULATION_CELL));
-        for (row, cell) in self.csv.iter_mut().zip(cells) {
+        for (row, cell) in self.csv.iter_mut().zip(once(name).chain(repeat(cell))) {
             row.resize(width, String::new());
             row.push(cell.to_owned());
         }
-        self
     }
 
     /// Adds warnings about what the columns mean, in every output format.

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use tributary_job::account::RowAccount;
+use tributary_messages::withheld::{self, Withheld};
 use tributary_messages::{events, note, say, warning};
 use tributary_render::{Section, format_sections};
 use tributary_sql::{Cost, DELTA, show};
@@ -38,6 +39,16 @@ impl AnalysisOutput {
             job: None,
             footer: "No privacy budget was spent.".to_owned(),
         }
+    }
+
+    /// Returns the output as it is delivered. `is_requested` is the option `--show-withheld`.
+    ///
+    /// # Errors
+    /// If the result is withheld.
+    pub fn deliver(self, is_requested: bool) -> Result<Self, Withheld> {
+        let way_out = describe_way_out(self.job.as_deref());
+        let delivery = withheld::decide(&self.report.doubts, is_requested, &way_out)?;
+        Ok(Self { report: self.report.marked(delivery), ..self })
     }
 
     /// Returns the object that `--format json` prints.
@@ -124,6 +135,16 @@ impl AnalysisOutput {
             }
             (None, _) => Ok(()),
         }
+    }
+}
+
+/// Says how to see a withheld result. `job` has its sums, unless it comes from local files or has not been computed.
+pub fn describe_way_out(job: Option<&str>) -> String {
+    match job {
+        Some(job) => format!(
+            "To see it anyway, marked and at no further cost, use --job {job} --show-withheld"
+        ),
+        None => "To get it anyway, marked as unreliable, add --show-withheld".to_owned(),
     }
 }
 

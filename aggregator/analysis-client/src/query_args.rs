@@ -31,14 +31,18 @@ pub struct QueryArgs {
     /// column that their dataset cards name.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Maximum number of rows used per person. Doubling it doubles the noise.
-    #[arg(long, value_name = "N", default_value_t = 1,
+    /// Use at most N rows of each person, chosen at random if the person has more. Doubling N doubles the noise [default: the
+    /// `max_records_per_person` of the dataset cards; on local files, otherwise the most rows that a person has].
+    #[arg(long, value_name = "N", 
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
-    pub records_per_person: u32,
+    pub records_per_person: Option<u32>,
     /// Describe what each agency would send, and show the privacy cost and the expected accuracy, without running the
     /// query.
     #[arg(plan_option())]
     pub plan: bool,
+    /// Show a result that is withheld because it may be wrong, and mark it as unreliable.
+    #[arg(long)]
+    pub show_withheld: bool,
 }
 
 /// The output format of an answer.

@@ -3,8 +3,7 @@
 use serde_json::json;
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::account::{NOT_ACCOUNTED, RowAccount, unchecked_sampling};
-use tributary_analysis_rounds::derived::Program;
-use tributary_analysis_rounds::regression::{Family, Quantity, Response, Transformation};
+use tributary_analysis_rounds::regression::{Family, Transformation};
 use tributary_analysis_rounds::subgroups::Subgroups;
 use tributary_drafting::columns::Columns;
 use tributary_drafting::event::{FormulaEvent, Model};
@@ -42,27 +41,9 @@ impl Report {
             self.json.insert("filter".to_owned(), json!(filter));
         }
         let withheld = overlap.as_deref().and_then(warn_about_withheld_levels);
-        let years = warn_about_completed_years(query, &program);
         let imbalance = warn_about_subgroups(query);
-        self.with_cautions(withheld.into_iter().chain(imbalance).chain(years).collect())
+        self.with_cautions(withheld.into_iter().chain(imbalance).collect())
     }
-}
-
-/// Returns a warning if person-time is computed by `years`, which drops the last part of a year.
-fn warn_about_completed_years(query: &QuerySpec, program: &Program) -> Option<String> {
-    let times: Vec<&Quantity> = match query.analysis.as_ref()? {
-        Analysis::Rates(rates) => rates.entry.iter().chain([&rates.exit]).collect(),
-        other => match &other.regression()?.response {
-            Response::Poisson { exposure, .. } => exposure.iter().collect(),
-            _ => return None,
-        },
-    };
-    let mut outputs = times.into_iter().filter_map(|time| program.output(&time.column));
-    outputs.any(|output| output.unit.has_completed_years).then(|| {
-        "years() counts only completed years, so a row's person-time can be wrong by up to a year, which biases the \
-         rates. Subtract the dates instead, as in (exit - entry) / 365.25."
-            .to_owned()
-    })
 }
 
 impl Outcome {

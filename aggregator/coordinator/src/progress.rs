@@ -119,6 +119,7 @@ pub(crate) fn is_held(pause: Option<&PauseReason>, held_since: Option<i64>) -> b
             | PauseReason::EmptyRounds
             | PauseReason::Dropouts
             | PauseReason::RecordCount
+            | PauseReason::MisreadRows
             | PauseReason::CutAnswers,
         ) => true,
         Some(

@@ -91,8 +91,7 @@ mod tests {
         let mut answer = Answer {
             columns: vec!["zip".into(), "n".into()],
             rows: vec![row],
-            row_account: None,
-            method_warnings: Vec::new(),
+            ..Answer::default()
         };
         let to_json = |answer: &Answer| {
             Report { answer, cost: None, agencies: 3, job: None, warnings: &[], notes: &[] }

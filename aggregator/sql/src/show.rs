@@ -113,13 +113,18 @@ pub fn widths(forecast: &Forecast) -> Cells {
 
 /// Returns the answer with a last column that marks each row as the result of a simulation.
 pub fn with_simulation_column(answer: &Answer) -> Answer {
-    let (mut answer, mut name) = (answer.clone(), crate::SIMULATION_COLUMN.to_owned());
+    with_column(answer, crate::SIMULATION_COLUMN, &Label::Text(crate::SIMULATION_CELL.to_owned()))
+}
+
+/// Returns the answer with a last column that has the same label in every row. A name that is taken gets underscores.
+pub fn with_column(answer: &Answer, name: &str, label: &Label) -> Answer {
+    let (mut answer, mut name) = (answer.clone(), name.to_owned());
     while answer.columns.contains(&name) {
         name.push('_');
     }
     answer.columns.push(name);
     for row in &mut answer.rows {
-        row.push(AnswerValue::Group(Label::Text(crate::SIMULATION_CELL.to_owned())));
+        row.push(AnswerValue::Group(label.clone()));
     }
     answer
 }
@@ -312,7 +317,7 @@ mod tests {
             ),
             row(Label::Others, figure(None, Some((0.0, 1110.0))), figure(None, None)),
         ];
-        Answer { columns, rows, row_account: None, method_warnings: Vec::new() }
+        Answer { columns, rows, ..Answer::default() }
     }
 
     #[test]

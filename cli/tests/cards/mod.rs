@@ -57,6 +57,13 @@ impl Folder {
         (printed.stdout.lines().skip(1).collect::<Vec<_>>().join(";"), remarks)
     }
 
+    /// Returns the error of an exact query that must be withheld.
+    fn withheld(&self, sql: &str) -> String {
+        let error = self.try_run(&["query", "--noise", "0", sql]).err().unwrap();
+        assert!(error.contains("the result is withheld"), "{error}");
+        error
+    }
+
     /// Returns the exact linear regression as JSON.
     fn regress(&self, formula: &str) -> Value {
         let printed =
@@ -186,7 +193,7 @@ fn an_agency_without_times_of_day_is_named() {
 #[test]
 fn an_unresolved_quantile_of_a_difference_advises_clamp() {
     let folder = Folder::new(&[&table("x,y", 200, |row| format!("{}.5,{}", row * 50, row * 50))]);
-    let (_, remarks) = folder.query("SELECT MEDIAN(x - y) FROM t");
+    let remarks = folder.withheld("SELECT MEDIAN(x - y) FROM t");
     assert!(remarks.contains("--derive 'NAME = clamp(I(`x` - `y`), LOW, HIGH)'"), "{remarks}");
 }
 
@@ -204,7 +211,7 @@ fn results_show_the_range_of_the_cells_whatever_the_bounds() {
         "x,day,unused\n-0.99,2021-03-01,1\n0.2,2021-03-04,2\n",
         "x,day,unused\n0.4,2020-01-31,3\n0.1,2021-01-01,4\n",
     ]);
-    let bounds = "columns.x.number = { min = 0, max = 1 }\n\
+    let bounds = "columns.x.number = { min = -1, max = 1 }\n\
                   columns.day.date = { min = '2000-01-01', max = '2030-01-01' }";
     let expected = "Ranges in the files: day 2020-01-31 to 2021-03-04; x -0.99 to 0.4.";
     for card in ["", bounds] {
@@ -241,19 +248,20 @@ fn codes_that_differ_in_their_zeros_stay_apart() {
 }
 
 #[test]
-fn other_spellings_are_warned_of_and_an_agencys_card_translates_them() {
+fn other_spellings_withhold_an_answer_until_an_agencys_card_translates_them() {
     let folder = Folder::new(&["sex,x\nfemale,1\nmale,2\n", "sex,x\nF,3\nF,4\nM,5\n"]);
     let sql = "SELECT COUNT(*) FROM t WHERE sex = 'female'";
-    let (count, remarks) = folder.query(sql);
-    assert!(count == "1" && remarks.contains("warning: sex has different values"), "{remarks}");
-    assert!(remarks.contains("warning: sex has \"F\" and \"female\""), "{remarks}");
-    let shared = "[columns.sex]\ncategory = { values = [\"male\", \"female\"] }";
-    folder.write("t.card.toml", shared);
-    let remarks = folder.query(sql).1;
+    let remarks = folder.withheld(sql);
+    assert!(remarks.contains("sex has different values"), "{remarks}");
+    let (groups, remarks) = folder.query("SELECT sex, COUNT(*) FROM t GROUP BY sex");
     assert!(
-        remarks.starts_with("warning: b: sex: 3 (100 %) of the values are not listed"),
+        groups.contains("F,2") && remarks.contains("sex has \"F\" and \"female\""),
         "{remarks}"
     );
+    let shared = "[columns.sex]\ncategory = { values = [\"male\", \"female\"] }";
+    folder.write("t.card.toml", shared);
+    let remarks = folder.withheld(sql);
+    assert!(remarks.contains("3 rows (60 %) were left out by the condition"), "{remarks}");
     folder.write("b/t.card.toml", &shared.replace(" }", ", codes = [\"M\", \"F\"] }"));
     assert_eq!(folder.query(sql), ("3".to_owned(), String::new()));
     assert_eq!(estimates(&folder.regress("x ~ sex")), ["sex=female -0.833"]);
@@ -267,14 +275,19 @@ fn values_that_one_agency_has_side_by_side_are_no_other_spellings() {
 }
 
 #[test]
-fn card_bounds_clamp_with_a_warning_and_hide_columns() {
+fn clamping_withholds_a_sum_and_a_card_hides_columns() {
     let folder = Folder::new(&["x,name\n1,Ada\n500,Bo\n"]);
     folder.write(
         "t.card.toml",
         "[columns.x]\nnumber = { min = 0, max = 9 }\n[columns.name]\nhidden = true",
     );
-    let (sum, remarks) = folder.query("SELECT SUM(x) FROM t");
-    assert!(sum == "10" && remarks.contains("x: 1 (50.0 %) of the values are beyond"), "{remarks}");
+    let remarks = folder.withheld("SELECT SUM(x) FROM t");
+    assert!(remarks.contains("1 row (50 %) was changed, because x is outside"), "{remarks}");
+    let shown =
+        ["query", "--noise=0", "--format=csv", "--show-withheld", "SELECT SUM(x) AS x FROM t"];
+    assert_eq!(folder.try_run(&shown).unwrap().stdout, "x,unreliable\n10,true\n");
+    assert_eq!(folder.query("SELECT SUM(x) FROM t WHERE x <= 9").0, "1");
+    folder.withheld("SELECT COUNT(*) FROM t WHERE x < 5");
     let error =
         folder.try_run(&["query", "--noise", "0", "SELECT COUNT(name) FROM t"]).err().unwrap();
     assert!(error.contains("there is no column name"), "{error}");
@@ -392,7 +405,10 @@ fn every_format_accounts_for_values_outside_the_bounds_until_the_card_declares_t
     ];
     for (command, formats) in commands {
         for format in formats {
-            let printed = folder.try_run(&[command, &["--format", format]].concat()).unwrap();
+            let command = [command, &["--format", format]].concat();
+            assert!(folder.try_run(&command).err().unwrap().contains("is withheld"));
+            let printed = folder.try_run(&[&command[..], &["--show-withheld"]].concat()).unwrap();
+            assert!(printed.stdout.to_lowercase().contains("unreliable"), "{}", printed.stdout);
             let all = printed.stdout + &printed.stderr;
             assert!(all.contains("300 read, 300 used; changed: 30 (school clamped)."), "{all}");
             assert!(
@@ -419,7 +435,9 @@ fn untidy_values_in_a_condition_cause_warnings_until_the_card_explains_them() {
     let warnings = |condition: &str| {
         let query = format!("SELECT COUNT(*) FROM t WHERE {condition}");
         let table = ["table1", "--columns", "y", "--where", condition, "t"];
-        [&["query", &query][..], &table].map(|command| folder.try_run(command).unwrap().stderr)
+        [&["query", &query][..], &table].map(|command| {
+            folder.try_run(&[command, &["--show-withheld"]].concat()).unwrap().stderr
+        })
     };
     for (condition, expected) in [
         ("age >= 85", "60 rows (20 %) were left out by the condition, which treats a value of age"),
@@ -452,7 +470,8 @@ fn a_placeholder_identifier_causes_a_warning_until_the_card_declares_it_missing(
     let rows = table("patient,x,y", 400, row);
     let folder = Folder::new(&[&rows, &rows, &rows]);
     let fit = || {
-        let command = ["regress", "--person", "patient", "--seed", "1", "--format", "json"];
+        let command =
+            ["regress", "--person", "patient", "--seed", "1", "--json", "--show-withheld"];
         let printed = folder.try_run(&[&command[..], &["y ~ x", "t"]].concat()).unwrap();
         serde_json::from_str::<Value>(&printed.stdout).unwrap()["warnings"].to_string()
     };

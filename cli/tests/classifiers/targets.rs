@@ -69,7 +69,9 @@ fn summary_card_and_predictions_report_each_task() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     write_scenario(folder, JOB);
-    let printed = call(folder, "run scenario.toml --out out").unwrap();
+    let refusal = call(folder, "run scenario.toml --out out").unwrap_err();
+    assert!(refusal.contains("withheld") && refusal.contains("blank has no label"), "{refusal}");
+    let printed = call(folder, "run scenario.toml --out out --show-withheld").unwrap();
     assert!(printed.contains("the mean over 3 of 6 tasks"), "{printed}");
     let read = |name: &str| fs::read_to_string(folder.join(name)).unwrap();
     let [summary, card] = ["out/summary.json", "out/model-card.json"]
@@ -144,7 +146,7 @@ fn rows_are_held_out_from_tables_with_different_targets() {
     for agency in ["a", "b", "c"].map(|name| data.join(name)) {
         fs::rename(agency.join("train.csv"), agency.join("reports.csv")).unwrap();
     }
-    call(folder, "run scenario.toml --out out --no-comparisons").unwrap();
+    call(folder, "run scenario.toml --out out --no-comparisons --show-withheld").unwrap();
     let summary: Value =
         serde_json::from_slice(&fs::read(folder.join("out/summary.json")).unwrap()).unwrap();
     for task in &summary["targets"].as_array().unwrap()[..4] {

@@ -14,7 +14,7 @@ pub enum Level {
     Text,
     /// Information that needs no action.
     Note,
-    /// The result may be wrong, or the request may fail.
+    /// The user should check something that Tributary cannot know, or the request may fail.
     Warning,
     /// The command has failed.
     Error,

@@ -8,6 +8,7 @@ pub mod options;
 pub mod shell;
 #[cfg(test)]
 mod tests;
+pub mod withheld;
 
 pub use diagnostic::{Diagnostic, Level, Setting, UNCODED, to_lines};
 

@@ -13,3 +13,4 @@ pub mod number;
 pub mod spellings;
 pub mod spreadsheet;
 pub mod terminal;
+pub mod time_unit;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tributary_ledger::canonical_json;
 
 use super::checks::{check_required_line, is_iso_date};
-use super::codebook::collect_column_mistakes;
+use super::codebook::{check_rows_per_person, collect_column_mistakes};
 use super::{CardError, Codebook, ColumnCard, Terms};
 use crate::extension_fields::extension_fields;
 use tributary_job::extensions::{Extensions, plain_form};
@@ -63,6 +63,10 @@ pub struct DatasetCard {
     /// The column that identifies a person, if a person can have several rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<String>,
+    /// The most rows that one person has, from 1 to 256, by public knowledge. SQL queries then use all rows of each person
+    /// without `--records-per-person`. Their noise is proportional to this number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_records_per_person: Option<u32>,
     /// The column that identifies a record, if there is no `person`. The column is hidden. A published card has a key only
     /// if the agency has confirmed that its values never change, and that key may be the person column.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,7 +125,8 @@ pub struct RegistrationFacts {
 }
 
 extension_fields!(
-    DatasetCard { "key" => key, "key_confirmation" => key_confirmation, "periods" => periods },
+    DatasetCard { "key" => key, "key_confirmation" => key_confirmation, "periods" => periods,
+        "max_records_per_person" => max_records_per_person },
     "characters" => characters in columns,
     "codes" => codes in columns
 );
@@ -172,6 +177,7 @@ impl DatasetCard {
     pub fn codebook(&self) -> Codebook {
         Codebook {
             person: self.person.clone(),
+            max_records_per_person: self.max_records_per_person,
             key: self.key.clone(),
             columns: self.columns.clone(),
             ..Codebook::default()
@@ -257,6 +263,7 @@ impl DatasetCard {
         let problem = "must be an email address such as data@nih.example";
         collected_mistakes.require(is_email(&self.contact.email), "contact.email", problem);
         self.terms.collect_mistakes(collected_mistakes);
+        check_rows_per_person(self.max_records_per_person, collected_mistakes);
         collect_column_mistakes(
             self.person.as_deref(),
             self.key.as_deref(),

@@ -14,6 +14,7 @@ use super::checks::MAX_NAME_CHARS;
 use super::checks::check_required_line;
 use super::{Calendar, CardError, ColumnCard, MAX_COLUMNS};
 use tributary_job::period::DateSource;
+use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_settings::validation::ErrorCollector;
 
 /// The end of the name of a card file that lies beside its table, as in `visits.card.toml`.
@@ -45,6 +46,10 @@ pub struct Codebook {
     /// The column that identifies a person, if a person can have several rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<String>,
+    /// The most rows that one person has, from 1 to 256, by public knowledge. SQL queries then use all rows of each person
+    /// without `--records-per-person`. Their noise is proportional to this number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_records_per_person: Option<u32>,
     /// The column that identifies a record, if there is no `person`. Its values must never change. The column is hidden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -113,6 +118,7 @@ impl Codebook {
             &self.columns,
             &mut mistakes,
         );
+        check_rows_per_person(self.max_records_per_person, &mut mistakes);
         if let Some(DateSource::Column(name)) = &self.first_entry {
             check_required_line(&mut mistakes, "first_entry", name, MAX_NAME_CHARS);
         }
@@ -140,6 +146,12 @@ impl Codebook {
 #[must_use]
 pub fn card_path(folder: &Path, table_name: &str) -> PathBuf {
     folder.join(format!("{table_name}{CARD_FILE_SUFFIX}"))
+}
+
+/// Checks the key `max_records_per_person` of a card or a codebook.
+pub(crate) fn check_rows_per_person(limit: Option<u32>, mistakes: &mut ErrorCollector) {
+    let is_valid = limit.is_none_or(|limit| (1..=MAX_RECORDS_PER_PERSON).contains(&limit));
+    mistakes.require(is_valid, "max_records_per_person", "must be from 1 to 256");
 }
 
 /// Collects the mistakes in the descriptions that a card and a codebook share.

@@ -33,7 +33,8 @@ pub struct SharedCodebook {
 }
 
 extension_fields!(
-    SharedCodebook { "key" => codebook.key, "first_entry" => codebook.first_entry, "calendar" => codebook.calendar },
+    SharedCodebook { "key" => codebook.key, "first_entry" => codebook.first_entry, "calendar" => codebook.calendar,
+        "max_records_per_person" => codebook.max_records_per_person },
     "characters" => characters in codebook.columns,
     "codes" => codes in codebook.columns
 );

@@ -1,5 +1,5 @@
 //! The rules by which a model's training data were read, as its file stores them: markers of missing values, codes of
-//! categories, and texts that stand for numbers.
+//! categories, texts that stand for numbers, and the valid codes of lists.
 //!
 //! A real job's rules follow from published cards alone. They hold only what all cards state about the model's columns,
 //! and name no agency. This module reads no table.
@@ -40,6 +40,23 @@ impl ReadingRules {
     /// Returns the rules of the agencies' `cards` for the columns that `data` reads.
     #[must_use]
     pub fn from_cards(data: &DataSpec, cards: &[Codebook]) -> Self {
+        let mut rules = Self::without_valid_codes(data, cards);
+        // Hashed codes do not show their coding system, so only the card can reveal a table with another.
+        for feature in data.features.iter().filter(|feature| feature.words().is_some()) {
+            let codes = cards.iter().map(|card| card.column(feature.name())?.1.codes.as_ref());
+            let codes: Vec<_> = codes.collect::<Option<_>>().unwrap_or_default();
+            if let Some(first) = codes
+                .first()
+                .filter(|first| first.names_valid_codes() && codes.iter().all(|own| own == *first))
+            {
+                rules.card.columns.entry(feature.name().to_owned()).or_default().codes =
+                    Some((*first).clone());
+            }
+        }
+        rules
+    }
+
+    fn without_valid_codes(data: &DataSpec, cards: &[Codebook]) -> Self {
         let (card, differing) = Codebook::common_rules(cards, column_names(data));
         Self { card, differing, tables: None, notations: None }
     }
@@ -59,7 +76,11 @@ impl ReadingRules {
             in_force.insert((statement.agency, source.from_round), card);
         }
         let cards: Vec<Codebook> = in_force.into_values().collect::<Option<_>>()?;
-        let rules = Self::from_cards(&job.spec().data, &cards);
+        let rules = if job.version().states_valid_codes() {
+            Self::from_cards(&job.spec().data, &cards)
+        } else {
+            Self::without_valid_codes(&job.spec().data, &cards)
+        };
         (rules != Self::default() || job.version().states_reading_rules()).then_some(rules)
     }
 

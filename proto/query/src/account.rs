@@ -160,9 +160,7 @@ impl QuerySpec {
 
     /// Returns the warning for an answer that has no account to say whether the sampling of persons' rows removed any.
     pub(crate) fn unchecked_sampling_warning(&self) -> Option<String> {
-        let counts_all_persons =
-            self.groups.is_empty() && self.tables.iter().all(|tally| tally.persons);
-        unchecked_sampling(self.person.as_ref().filter(|_| !counts_all_persons)?.records)
+        unchecked_sampling(self.person.as_ref().filter(|_| self.depends_on_row_limit())?.records)
     }
 
     /// Whether this is an analysis that averages several rows of a person.
@@ -248,7 +246,14 @@ impl QuerySpec {
         }
     }
 
-    fn conditions(&self) -> impl Iterator<Item = &Filter> {
+    /// Whether a condition or a derived variable reads this column.
+    pub fn tests_column(&self, name: &str) -> bool {
+        let inputs = self.find_ancestors(self.columns.keys().map(String::as_str));
+        inputs.contains(&name.to_lowercase())
+            || self.conditions().flat_map(Filter::columns).any(|tested| tested == name)
+    }
+
+    pub(crate) fn conditions(&self) -> impl Iterator<Item = &Filter> {
         self.filter.iter().chain(self.tables.iter().filter_map(|tally| tally.filter.as_ref()))
     }
 

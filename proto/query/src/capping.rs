@@ -4,12 +4,23 @@
 //! largest amount that this cuts from one sum. It adds no sensitivity: see
 //! [`BoundedSum::quantise_analysis`](tributary_dp::sum::BoundedSum::quantise_analysis).
 
-use super::QuerySpec;
+use tributary_analysis_rounds::account::{AccountLayout, CAPPED, Change, Fate, Item};
+
+use super::{Accuracy, QuerySpec};
 
 impl QuerySpec {
     /// Whether the vector ends in the amount that was capped.
     pub fn reports_capping(&self) -> bool {
         self.methods.reports_capping() && !self.is_exact_analysis()
+    }
+
+    /// Returns the doubt about a capped `total` that is too large to have a row account. The amount that was capped needs none.
+    pub(crate) fn doubt_capping(&self, total: &[i64], accuracy: Accuracy) -> Option<String> {
+        let rows = *total.last().filter(|_| self.reports_capping())? as f64 / accuracy.steps;
+        let items = vec![Item::new(Fate::Changed(Change::Capped), None)];
+        let layout = AccountLayout { items, ..AccountLayout::default() };
+        let is_capped = !layout.decode(&[rows], accuracy.deviation()).warnings().is_empty();
+        is_capped.then(|| format!("The result is wrong, because {CAPPED}"))
     }
 
     /// Writes into an SQL query's vector the largest amount by which a sum exceeds `cap`. Clamp the vector afterwards.

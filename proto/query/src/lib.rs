@@ -132,6 +132,13 @@ pub struct Person {
     pub records: u32,
 }
 
+impl Person {
+    /// Returns the unit of a request, with the limit on rows that its author has stated, if any.
+    pub fn new(column: String, limit: Option<u32>) -> Self {
+        Self { column, records: limit.unwrap_or(u32::MAX) }
+    }
+}
+
 impl QuerySpec {
     /// Returns the distinct dataset columns behind `columns`. The person identifier in `person` is not added to them.
     pub fn sources(&self) -> BTreeSet<&str> {

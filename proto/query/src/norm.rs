@@ -79,7 +79,7 @@ impl QuerySpec {
 
     /// Returns a person's weight in person counts: the largest `w` with `w^2 * persons <= rows / 4`, clamped to
     /// `1..=MAX_PERSON_WEIGHT`. `persons` and `rows` are the two results of `squared_norm_parts`.
-    fn person_weight(&self, rules: Rules) -> u32 {
+    pub(crate) fn person_weight(&self, rules: Rules) -> u32 {
         let bounded = self.person.as_ref().filter(|person| person.records < u32::MAX);
         let Some(person) = bounded.filter(|_| rules.has_tight_sensitivity()) else {
             return 1;

@@ -121,6 +121,7 @@ causes! {
     Weight = "weight", Some(Submitter), "the records of {}, without which it has too little of its weight";
     RecordCount = "record-count", Some(Submitter), "a user to resume it, because the count of usable records has collapsed";
     CutAnswers = "cut-answers", Some(Submitter), "a user to cancel or resume it, because it would cut most answers";
+    MisreadRows = "misread-rows", Some(Submitter), "a user to cancel or resume it, because many rows are misread or lack their labels";
     Held = "held", Some(Submitter), "a user to resume it, because it is on hold";
     Halted = "halted", Some(AggregatorOperator), "an operator, because the aggregator has halted it";
     Storage = "storage", Some(AggregatorOperator), "the aggregator's storage to accept writes";
@@ -154,6 +155,10 @@ impl Cause {
             }
             Self::AgencyRevoked => {
                 "`tributary job cancel`; `tributary job continue` then trains the rest of a job that has begun"
+            }
+            Self::MisreadRows => {
+                "`tributary job cancel`, and submit the job again once its bounds and values, or the agencies' tables, are \
+                 corrected; `tributary job resume` trains anyway, and the model card then has the warning"
             }
             Self::CutAnswers => {
                 "`tributary job cancel`, and draft the job again with a larger --context, or once the cards give the length of \

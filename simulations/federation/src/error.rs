@@ -47,6 +47,9 @@ pub enum SimulationError {
         /// The same for a command without a scenario, if that differs.
         with_options: Option<String>,
     },
+    /// The result may be wrong.
+    #[error("{0}")]
+    Withheld(#[source] tributary_messages::withheld::Withheld),
     /// The simulated federation stopped before the last round.
     #[error("the federation stopped: {0}")]
     Federation(String),
@@ -96,6 +99,7 @@ impl SimulationError {
             Self::TableSetting { .. } => "table_setting",
             Self::Federation(_) => "federation_stopped",
             Self::Evidence { .. } => "not_verified",
+            Self::Withheld(_) => tributary_messages::withheld::CODE,
             Self::Settings(_) => "settings",
             Self::Trainer(_) => "trainer",
             Self::Results { .. } => "results",

@@ -170,6 +170,8 @@ struct DraftContents {
     /// The scenario's `partition.skip_unlisted_labels`.
     skips_unlisted_labels: bool,
     decisions: Vec<Decision>,
+    /// The columns that were left out as identifiers of persons who have several rows.
+    person_identifiers: Vec<String>,
 }
 
 /// Drafts the job and the scenario's settings, without writing a file.
@@ -180,7 +182,7 @@ fn draft(
 ) -> Result<DraftContents, SimulationError> {
     let is_tuning = options.base.is_some() && !is_classifier(job);
     let (completed, units) = with_table_defaults(options, job);
-    let mut answered = job.clone();
+    let (mut answered, mut recognised) = (job.clone(), None);
     let contents = with_source(&completed, job, &NumberColumns::every(), |mut source| {
         if options.network.is_none() && !is_tuning {
             answered.lists = source.survey_lists(ask)?;
@@ -195,12 +197,21 @@ fn draft(
             (None, Some(_)) => tuning::draft(source),
             (None, None) => prediction::draft(source, &source.resolved, ask),
         }?;
+        if job.person.is_none() && source.resolved.person.is_none() {
+            (answered.person, recognised) =
+                prediction::choose_person(source, &contents.person_identifiers, ask)?.unzip();
+            if answered.person.is_some() {
+                return Ok(None);
+            }
+        }
         source.check_encoding(&contents.job)?;
         contents.decisions.splice(..0, units);
         Ok(Some(contents))
     })?;
     // The user's answers change how the table is read.
-    contents.map_or_else(|| draft(options, &answered, ask), Ok)
+    let mut contents = contents.map_or_else(|| draft(options, &answered, ask), Ok)?;
+    contents.decisions.splice(..0, recognised);
+    Ok(contents)
 }
 
 /// Returns the descriptions of the table's columns as a network reads them, as JSON.
@@ -281,6 +292,7 @@ impl DraftContents {
             tables: source.options.tables.clone().with_picture_of_file(source.file),
             skips_unlisted_labels: false,
             decisions: job.decisions(),
+            person_identifiers: Vec::new(),
         })
     }
 }

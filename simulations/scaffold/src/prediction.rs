@@ -2,6 +2,7 @@
 
 use toml::Table;
 use tributary_data::source::{LABEL, column_key};
+use tributary_decisions::Question;
 use tributary_drafting::{
     Ask, ClassifierDraft, Decision, Draft, FAMILIES, JobOptions, LeftOut, Reading, Reason, Task,
     Topic,
@@ -28,7 +29,39 @@ pub(super) fn draft(
     let mut proposal = propose(source, options, &mut columns, ask)?;
     proposal.hints.durations = labels::read_durations(source, &proposal)?;
     proposal.hints.decisions.extend(describe_ranges(options, &proposal, &columns));
-    complete(source, proposal, &columns, ask)
+    let left_out =
+        proposal.hints.left_out.iter().filter(|one| one.reason == Reason::PersonIdentifier);
+    let person_identifiers = left_out.map(|one| one.column.clone()).collect();
+    Ok(DraftContents { person_identifiers, ..complete(source, proposal, &columns, ask)? })
+}
+
+/// Returns the column that identifies persons, among those that look like it, and the decision. Rows that were split at random
+/// would put the same person into training and test, and a model that only recognises persons would score well.
+///
+/// # Errors
+/// If there are several candidates, and the user does not choose.
+pub(super) fn choose_person(
+    source: &Source<'_>,
+    candidates: &[String],
+    ask: Ask<'_>,
+) -> Result<Option<(String, Decision)>, SimulationError> {
+    let name = match candidates {
+        [] => return Ok(None),
+        [name] => name,
+        _ => {
+            let text = "Several columns identify persons with several rows. Whose rows must stay together?".to_owned();
+            let question = Question { text, flag: "--person", choices: candidates.to_vec() };
+            &candidates[question.answer(ask).map_err(|problem| source.error(&problem))?]
+        }
+    };
+    let text = format!(
+        "Column {name:?} identifies persons, so each person's rows are all in training or all in the test, and epsilon protects \
+         them together."
+    );
+    Ok(Some((
+        name.clone(),
+        Decision::new(Topic::Identifier, name, text).with_option("--person", "none"),
+    )))
 }
 
 /// Returns a note with the range of each column of numbers or dates that the job reads.
@@ -151,7 +184,11 @@ pub(super) fn complete(
     proposal.conditions.extend(proposal.common_classes);
     proposal.rules.extend(rules_for_empty_lists(&source.resolved.lists));
     let rules = with_empty_namesakes(proposal.rules, &source.names);
-    contents.tables = contents.tables.with_row_filter(&proposal.conditions).with_rules(rules);
+    contents.tables = contents
+        .tables
+        .with_row_filter(&proposal.conditions)
+        .with_rules(rules)
+        .with_columns_of(&source.targets.systems);
     contents.tables.check().map_err(|problem| {
         source.error(&format!(
             "there are too many rare classes or non-numeric values to exclude them automatically; clean the table first \

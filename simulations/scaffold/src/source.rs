@@ -114,7 +114,7 @@ impl<'a> Source<'a> {
             survey.settle(public, &self.resolved, ask).map_err(|problem| self.error(&problem))?;
         self.job.multilabel.extend_from_slice(&survey.lists);
         self.resolved.multilabel.extend_from_slice(&survey.lists);
-        survey.find_inputs(&self.resolved);
+        survey.find_inputs(&self.resolved).map_err(|problem| self.error(&problem))?;
         self.targets = survey;
         Ok(answers)
     }

@@ -12,7 +12,8 @@ use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::{NumberColumns, TableFile, TableFormat};
 use tributary_job::spec::CodeSet;
-use tributary_profile::training::{CodeCounts, TargetFacts, listed_values};
+use tributary_profile::training::{CodeCounts, TargetFacts, listed_values, may_be_grouped_codes};
+use tributary_value::matching::is_missing;
 
 /// Number of rows that show which columns may hold lists. Only those columns are read to the end.
 const PREVIEWED_ROWS: usize = 5000;
@@ -26,6 +27,8 @@ pub(super) struct TargetSurvey {
     pub lists: Vec<String>,
     /// The other columns that hold lists of codes, each with its description.
     pub inputs: Vec<(String, CodesCard)>,
+    /// The coding systems of those inputs, which the model keeps so that it can refuse a table in another.
+    pub systems: Codebook,
     pub decisions: Vec<Decision>,
     /// The single codes of the other columns that may hold lists.
     candidates: Vec<CodeCounts>,
@@ -87,6 +90,17 @@ impl TargetSurvey {
                 .filter(|name| options.is_target(name) || is_open(name)),
         );
         let with_lists = find_possible_lists(file, &previewed)?;
+        let is_undecided = |name: &&str| {
+            !options.is_text(name)
+                && !options.is_multilabel(name)
+                && card.columns.get(*name).is_none_or(|card| !card.has_type())
+                && (!options.is_target(name) || options.for_target(name).target_kind() == Ok(None))
+        };
+        refuse_grouped_codes(
+            file,
+            &Vec::from_iter(previewed.iter().copied().filter(is_undecided)),
+            options,
+        )?;
         let has_lists = |name: &String| {
             with_lists.contains(&name.as_str())
                 || card.columns.get(name).is_some_and(|card| card.codes.is_some())
@@ -189,7 +203,10 @@ impl TargetSurvey {
     }
 
     /// Finds the inputs that hold lists of codes. `options` must name all targets that do.
-    pub fn find_inputs(&mut self, options: &JobOptions) {
+    ///
+    /// # Errors
+    /// If a column could hold codes as well as measurements, and no option says which.
+    pub fn find_inputs(&mut self, options: &JobOptions) -> Result<(), String> {
         for counts in &self.candidates {
             let is_named = options.is_text(&counts.column);
             let suits_trees = !options.needs_mlp()
@@ -197,7 +214,18 @@ impl TargetSurvey {
                 && counts.has_few_combinations();
             // An encoder reads only the columns of `--text`.
             let is_read = is_named || (!suits_trees && options.tuning.base.is_none());
+            if is_read && !is_named && counts.may_be_series() {
+                let name = &counts.column;
+                return Err(format!(
+                    "the cells of column {name:?} could be lists of codes or series of measurements: give --text {name:?} for \
+                     codes, or leave the column out with --ignore {name:?}"
+                ));
+            }
             let card = counts.describe_input(is_named).filter(|_| is_read);
+            if let Some((card, pattern)) = card.clone().zip(counts.describe_system()) {
+                let column = self.systems.columns.entry(counts.column.clone()).or_default();
+                column.codes = Some(CodesCard { pattern: Some(pattern), ..card });
+            }
             self.inputs.extend(card.map(|card| (counts.column.clone(), card)));
         }
         let costs_trees = !options.needs_mlp() && options.family.is_none();
@@ -209,7 +237,41 @@ impl TargetSurvey {
             let decision = Decision::new(Topic::Kind, name, text).with_option("--family", "trees");
             self.decisions.push(decision);
         }
+        Ok(())
     }
+}
+
+/// Refuses a column whose cells could be lists of codes as well as large numbers.
+fn refuse_grouped_codes(
+    file: &TableFile,
+    names: &[&str],
+    options: &JobOptions,
+) -> Result<(), SimulationError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let (mut table, mut columns) =
+        (TextTable::open_columns(file, names)?, vec![Vec::new(); names.len()]);
+    for _ in 0..PREVIEWED_ROWS / 5 {
+        let Some(row) = table.next()? else { break };
+        for (at, cells) in columns.iter_mut().enumerate() {
+            cells.extend(Some(read_text(row, at)).filter(|text| !is_missing(text.as_bytes())));
+        }
+    }
+    let found = names
+        .iter()
+        .zip(&columns)
+        .find(|(_, cells)| may_be_grouped_codes(cells.iter().map(String::as_str)));
+    let Some((name, _)) = found else { return Ok(()) };
+    let [codes, numbers] = if options.is_target(name) {
+        [format!("--multilabel {name:?}"), "--kind number".to_owned()]
+    } else {
+        [format!("--text {name:?}"), format!("--number {name:?}")]
+    };
+    Err(SimulationError::Data(format!(
+        "the cells of column {name:?} are groups of three digits between commas, which could be lists of codes or large \
+         numbers: give {codes} for codes, or {numbers}"
+    )))
 }
 
 /// Returns the mapping rules for the targets whose empty cells mean that no code applies.

@@ -8,6 +8,7 @@ use tributary_analysis_client::evaluation::EvaluateArgs;
 use tributary_federation::SimulationError;
 pub use tributary_federation::query::LocalFiles;
 use tributary_messages::error;
+use tributary_messages::withheld::{self, Withheld};
 use tributary_process::format_error_chain;
 
 pub use crate::cli::{CatalogueCommand, Command, JobCommand, ModelCommand, Task};
@@ -49,7 +50,8 @@ fn run_with_logs(command: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let code = error.downcast_ref().map_or("failed", SimulationError::code);
+            let other_code = if error.is::<Withheld>() { withheld::CODE } else { "failed" };
+            let code = error.downcast_ref().map_or(other_code, SimulationError::code);
             error!(code, "{}", format_error_chain(error.as_ref())).emit();
             let verification_failed =
                 error.downcast_ref().is_some_and(SimulationError::is_verification_failure);

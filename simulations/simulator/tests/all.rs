@@ -10,6 +10,7 @@ mod groups;
 mod language_evaluation;
 mod legacy_wording;
 mod release;
+mod right_or_withheld;
 mod sensitivity;
 mod stopping;
 mod tokenizer;

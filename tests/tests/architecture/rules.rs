@@ -199,6 +199,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-profile",
             "tributary-data",
             "tributary-job",
+            "tributary-messages",
             "tributary-model-files",
             "tributary-training",
             "tributary-value",

@@ -42,14 +42,14 @@ const AGENCIES: [Agency; 5] = [
         name: "doe",
         header: "ward_name;gender;NumDays",
         rows: "HRT;Woman;4,0\nHRT;Man;20,5\nLNG;Woman;12,0\n",
-        // Abbreviations and longer names are never matched.
-        mapping: &["days = NumDays; ward = ward_name; ward: HRT = heart, LNG = lung", ""],
+        // Abbreviations and longer names are never matched. Enter is no consent to `gender`, which matches by its values.
+        mapping: &["days = NumDays; ward = ward_name; ward: HRT = heart, LNG = lung", "", "yes"],
     },
     Agency {
         name: "hhs",
         header: "days,unit,SEX_CD",
         rows: "4,heart,fem.\n20,heart,m\n12,lung,f\n",
-        mapping: &["sex = SEX_CD; sex: fem. = female, f = female, m = male", ""],
+        mapping: &["sex = SEX_CD; sex: fem. = female, f = female, m = male", "yes"],
     },
     // Neither the codes nor the last column's name can be guessed.
     Agency {
@@ -180,6 +180,7 @@ fn without_a_codebook_the_prompts_describe_persons_dates_and_spellings() {
         terminal.answer(question, answer);
     }
     terminal.expect("admitted: 1 (33.3 %) of the values are beyond the bounds");
+    terminal.answer("Publish the card anyway", "yes");
     terminal.answer("never changes and is not a row number", "");
     terminal.answer(ROSTER_PROMPT, "later");
     terminal.expect("next: ");
@@ -192,8 +193,8 @@ fn without_a_codebook_the_prompts_describe_persons_dates_and_spellings() {
     assert!(!card.contains("leprosy"), "{card}");
     let checks = fixture.failed_checks("node", "a");
     assert!(
-        checks.starts_with("values steward "),
-        "only the late date and the key remain: {checks}"
+        checks.starts_with("steward "),
+        "the late date is accepted, and only the key remains: {checks}"
     );
 }
 

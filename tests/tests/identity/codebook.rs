@@ -38,15 +38,15 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
 
     fixture.write("visits.csv", "sex,age_years\nF,30\nM,41\n");
     let setup = fixture.setup("a", "a", PUBLISH);
-    expect_words(
-        "setup",
-        &setup.stderr,
-        &["NOT applied", "\"F\" = \"female\"", "sex: 2 (100 %)", "age: the table"],
-    );
-    let remedy =
-        setup.stderr.split_once("after the set-up, run `").unwrap().1.split('`').next().unwrap();
-    assert_eq!(table_fixes(&fixture, "a").len(), 1);
-    fixture.run(remedy).ok();
+    setup.refused(&[
+        "\"F\" = \"female\"",
+        "--accept-mapping",
+        "sex: 2 (100 %)",
+        "no card was published",
+    ]);
+    let shown = fixture.run("tributary node dataset card visits --show --data-dir a");
+    expect_words("card", &(shown.stdout + &shown.stderr), &["visits has no card"]);
+    fixture.setup("a", "a", &format!("{PUBLISH} --accept-mapping")).ok();
     let check = "tributary node dataset check visits --data-dir a";
     expect_words("check", &fixture.run(check).ok(), &["age ", "sex ", "fits its card: 2 rows"]);
 
@@ -114,9 +114,11 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
 #[test]
 fn every_way_to_protect_persons_answers_a_query_whatever_the_table_holds() {
     let fixture = SetupFixture::new();
-    fixture.write("visits.card.toml", &format!("person = 'patient'\n{CODEBOOK}"));
-    fixture
-        .run("tributary aggregator invite --data-dir central --out . a b c d --researcher ada --codebook visits.card.toml")
+    fixture.write(
+        "visits.card.toml",
+        &format!("person = 'patient'\nmax_records_per_person = 2\n{CODEBOOK}"),
+    );
+    fixture.run("tributary aggregator invite --data-dir central --out . a b c d --researcher ada --codebook visits.card.toml")
         .ok();
     let _aggregator = fixture.serve();
     // Each agency has 500 women with two rows each.
@@ -169,7 +171,7 @@ fn every_way_to_protect_persons_answers_a_query_whatever_the_table_holds() {
     };
     // The noise has a standard deviation of about 25 for each row of a person.
     let women = "\"SELECT COUNT(*) FROM visits WHERE sex = 'female'\"";
-    assert!((count(women) - 2000.0).abs() < 200.0);
+    assert!((count(&format!("--records-per-person 1 {women}")) - 2000.0).abs() < 200.0);
     fixture
         .run("tributary node dataset unit visits record --data-dir d")
         .refused(&["can no longer change"]);

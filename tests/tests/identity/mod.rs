@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod card_gate;
 mod codebook;
 pub(crate) mod helpers;
 mod pki;

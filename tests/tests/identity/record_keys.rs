@@ -74,7 +74,11 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
     let _aggregator = fixture.serve();
     for (agency, option) in [("a", "--confirm-key"), ("b", "--confirm-key"), ("c", "")] {
         fixture
-            .setup(agency, agency, &format!("{PUBLISH} --preset trial --min-survivors 3 {option}"))
+            .setup(
+                agency,
+                agency,
+                &format!("{PUBLISH} --preset trial --min-survivors 3 --repeats separate {option}"),
+            )
             .ok();
     }
     let dataset = |command: &str| {

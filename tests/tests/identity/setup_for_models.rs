@@ -234,11 +234,10 @@ fn a_pattern_names_the_persons_and_refused_documents_fail_the_checks() {
         "--path reports --preset standard --pattern '{person}/*.{html,pdf} !*.txt'",
     );
     let setup = format!("TRIBUTARY_PYTHON='{}' {setup}", python.display());
-    expect_words(
-        "setup",
-        &fixture.run(&setup).ok(),
-        &["2 used, 1 unusable, 2 excluded; persons: 2"],
-    );
+    let refused = fixture.run(&setup);
+    expect_words("setup", &refused.stdout, &["2 used, 1 unusable, 2 excluded; persons: 2"]);
+    refused.refused(&["1 of the folder's 3 entries", "--accept-misfit unusable_files"]);
+    fixture.run(&format!("{setup} --accept-misfit unusable_files")).ok();
     let card = fixture.run("tributary node dataset card reports --show --data-dir a").ok();
     expect_words("card", &card, &["person = \"person\""]);
     let check = "tributary node dataset check reports --data-dir a";

@@ -162,6 +162,42 @@ fn agencies_answer_a_query_and_are_charged_once() {
     run_query(&["--epsilon", "none"]).refused(&["no agency answers a query without noise"]);
 }
 
+#[test]
+fn a_withheld_answer_is_shown_again_at_no_cost() {
+    let mut federation = Federation::enrolled(&["north", "east", "south", "west", "isle"]);
+    for node in &federation.nodes {
+        prepare(node, true);
+        node.edit("policy.toml", |policy| format!("publish_limits = true\n{policy}"));
+    }
+    // After its card is published, one agency exports `x1` in another unit.
+    let table = format!("x1,x2,kind,y\n{}", "50,0,red,1\n".repeat(2000));
+    std::fs::write(federation.nodes[0].dir().join("toy.csv"), table).unwrap();
+    federation.serve_nodes();
+    let query = |options: &[&str]| {
+        let words = ["query", "--format", "csv", "SELECT AVG(x1) AS x FROM toy"];
+        federation.aggregator.call(&[&words[..], options].concat())
+    };
+    eventually("every agency is available for queries", SHORT_TIMEOUT, || {
+        let Outcome { code, stderr, .. } = query(&["--plan"]);
+        if code == Some(0) && !stderr.contains("without") { Ok(()) } else { Err(stderr) }
+    });
+    // The policy's limit for one job is below what this query reserves.
+    query(&["--plan", "--epsilon", "50"]).refused(&["would refuse"]);
+
+    let withheld = query(&[]);
+    assert_eq!(withheld.stdout, "");
+    withheld.refused(&["is withheld", "x1 is outside its bounds", "--show-withheld"]);
+    let shown = query(&["--show-withheld"]).ok();
+    assert!(
+        shown.starts_with("x,x_low,x_high,unreliable\n") && shown.ends_with(",true\n"),
+        "{shown}"
+    );
+    for node in &federation.nodes {
+        node.settled_budget("toy");
+        assert_eq!(node.charges().len(), 1);
+    }
+}
+
 fn verify(evidence: &Path) {
     let simulate = binaries::path(Program::Simulate);
     let output = call(Command::new(simulate).args(["verify", "--run"]).arg(evidence)).ok();

@@ -23,6 +23,7 @@ description = "Records that a test has drawn."
 contact = { name = "Data office", email = "data@agency.example" }
 terms = { permission = "GRU" }
 person = "patient"
+max_records_per_person = 4
 [columns]
 age.number = { min = 0, max = 120, whole = true }
 days.number = { min = 0, max = 3650 }

@@ -12,6 +12,7 @@ mod lapsed_consent;
 mod lost_disk;
 mod lost_node;
 mod lost_records;
+mod misread_rows;
 mod missing_weight;
 mod network;
 mod objects;

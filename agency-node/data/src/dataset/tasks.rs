@@ -63,11 +63,30 @@ impl Dataset {
     /// most the root of the number of targets.
     #[must_use]
     pub fn count_labels(&self, units: &[u32], by_person: bool) -> BoundedSum {
+        self.sum_answers(units, by_person, |[yes, other]| {
+            let total = f64::max(yes + other, 1.0);
+            [yes / total, other / total]
+        })
+    }
+
+    /// Counts the privacy units that have a label for each target. The bound is that of [`Self::count_labels`].
+    #[must_use]
+    pub fn count_labelled_units(&self, units: &[u32], by_person: bool) -> BoundedSum {
+        self.sum_answers(units, by_person, |[yes, other]| [f64::min(yes + other, 1.0)])
+    }
+
+    /// Sums `shares` of each unit's numbers of yes and of other labels, by target. The shares must have a norm of at most 1.
+    fn sum_answers<const N: usize>(
+        &self,
+        units: &[u32],
+        by_person: bool,
+        shares: impl Fn([f64; 2]) -> [f64; N],
+    ) -> BoundedSum {
         // A single label is counted only if it is yes or no.
         let single = [Task { name: String::new(), target: 0, outputs: 0..1 }];
         let tasks = self.task_labels.as_ref().map_or(&single[..], |labels| &labels.tasks);
         let targets = tasks.last().map_or(0, |task| task.target + 1);
-        let mut counts = Accumulator::new(2 * targets, Bound::inclusive((targets as f64).sqrt()));
+        let mut counts = Accumulator::new(N * targets, Bound::inclusive((targets as f64).sqrt()));
         let persons = self.persons.as_ref().filter(|_| by_person);
         for unit in units {
             let rows = persons.map_or(std::slice::from_ref(unit), |all| all.all_rows_of(*unit));
@@ -80,10 +99,8 @@ impl Dataset {
                 }
             }
             counts.add(|out| {
-                for (target, [yes, other]) in answers.iter().enumerate() {
-                    let total = f64::max(yes + other, 1.0);
-                    out.add(2 * target, yes / total);
-                    out.add(2 * target + 1, other / total);
+                for (at, share) in answers.iter().copied().flat_map(&shares).enumerate() {
+                    out.add(at, share);
                 }
             });
         }

@@ -11,6 +11,7 @@ use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::ListedCodes;
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, canonical_key, exact_number, fold};
+use tributary_value::time_unit::seconds_in;
 
 use super::code_lists::ValidCodes;
 use crate::source::{Cell, Number, Row};
@@ -27,6 +28,8 @@ pub struct CardRules {
     listed: Arc<Vec<(String, String)>>,
     /// The folded names of the columns to which the card gives a type or a rule. They do not count for equality either.
     described: Arc<BTreeSet<String>>,
+    /// The unit in seconds of each column that has a unit of time. These do not count for equality either.
+    pub(super) time_units: Arc<BTreeMap<String, u32>>,
 }
 
 /// The reading rule of one column.
@@ -74,7 +77,11 @@ impl CardRules {
         }
         let typed = codebook.columns.iter().filter(|(_, card)| card.has_type());
         let described = typed.map(|(name, _)| fold(name)).chain(keys).collect();
+        let time_unit = |(name, card): (&String, &ColumnCard)| {
+            Some((name.clone(), seconds_in(&card.number.as_ref()?.unit)?))
+        };
         Self {
+            time_units: Arc::new(codebook.columns.iter().filter_map(time_unit).collect()),
             columns: Arc::new(columns),
             listed: Arc::new(listed),
             described: Arc::new(described),

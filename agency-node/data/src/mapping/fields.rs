@@ -40,6 +40,10 @@ pub(super) struct Fields {
     pub columns: BTreeMap<String, Column>,
     /// What rows with the same key are. `dataset key --repeats` writes this section.
     pub key: Option<KeyRule>,
+    /// The columns whose values the agency has accepted although they do not fit the card, with `--accept-misfit`. The node's
+    /// checks list them, but do not fail.
+    #[serde(default)]
+    pub accepted_misfits: Vec<String>,
 }
 
 /// The format of the data file.
@@ -55,8 +59,9 @@ pub(super) struct File {
     /// The time zone, such as `America/New_York`, to which timestamps with a UTC offset are converted. If left out, it is the
     /// one under `database`, and UTC for a file.
     pub timezone: Option<String>,
-    /// The unit of a Parquet file's time spans, such as pandas' `timedelta64`: `days`, or `stored` for the seconds,
-    /// milliseconds, microseconds or nanoseconds that the file holds. It is `stored` if left out.
+    /// The unit of a Parquet file's time spans, such as pandas' `timedelta64`: `card` for each column's `unit` on the dataset
+    /// card, `days`, or `stored` for the seconds, milliseconds, microseconds or nanoseconds that the file has. A new registration
+    /// gets `card`.
     pub timedeltas: Option<Timedeltas>,
     /// The name of the worksheet to read, if an Excel workbook has several worksheets.
     pub sheet: Option<String>,

@@ -34,6 +34,7 @@ use std::sync::Arc;
 use encoding_rs::Encoding;
 use tributary_catalogue::Codebook;
 use tributary_job::spec::DataSpec;
+use tributary_value::time_unit::seconds_in;
 
 pub use self::card_rules::CardRules;
 use self::expression::Expression;
@@ -49,7 +50,7 @@ use crate::source::column_format::ColumnFormat;
 use crate::source::non_records::ListedValues;
 use crate::source::{
     Appearance, ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape,
-    Timedeltas, Zone, column_key,
+    SpanUnits, Timedeltas, Zone, column_key,
 };
 use tributary_value::matching::fold;
 
@@ -87,6 +88,7 @@ pub struct Mapping {
     /// The rules of the dataset's card, which apply to the mapped cells.
     card_rules: CardRules,
     key_rule: Option<identities::KeyRule>,
+    accepted_misfits: Vec<String>,
     /// The key that the dataset's card confirms.
     confirmed_key: Option<String>,
     /// The periods to which a job is confined, if each row counts by its own date. No mapping file sets them.
@@ -200,6 +202,7 @@ impl Mapping {
             columns,
             card_rules: CardRules::default(),
             key_rule: fields.key,
+            accepted_misfits: fields.accepted_misfits,
             confirmed_key: None,
             periods: None,
             admitted: None,
@@ -261,7 +264,7 @@ impl Mapping {
             },
             encoding: self.encoding,
             zone: self.zone(),
-            timedeltas: self.timedeltas.unwrap_or_default(),
+            timedeltas: self.span_units(),
             shape: self.image_shape,
             appearance: self.appearance().unwrap_or(Appearance::Stored),
             types: self.types.clone(),
@@ -305,9 +308,31 @@ impl Mapping {
         ))
     }
 
-    /// Whether `[file]` says in which unit time spans are read.
-    pub(crate) fn states_timedeltas(&self) -> bool {
-        self.timedeltas.is_some()
+    /// Returns the unit in which `[file]` says that time spans are read.
+    pub fn timedeltas(&self) -> Option<Timedeltas> {
+        self.timedeltas
+    }
+
+    /// Returns the units of time spans. A card's unit says nothing about the source of a rule that converts numbers.
+    pub fn span_units(&self) -> SpanUnits {
+        let of_source = |(name, seconds): (&String, &u32)| {
+            let is_converted = self.rule(name).is_some_and(|(_, rule)| rule.converts_numbers());
+            let source = self.inputs(name).pop().filter(|_| !is_converted)?;
+            Some((column_key(&source), *seconds))
+        };
+        match self.timedeltas.unwrap_or_default() {
+            Timedeltas::Stored => SpanUnits::default(),
+            Timedeltas::Days => SpanUnits { all: seconds_in("days"), ..SpanUnits::default() },
+            Timedeltas::Card => {
+                let by_column = self.card_rules.time_units.iter().filter_map(of_source).collect();
+                SpanUnits { all: None, by_column }
+            }
+        }
+    }
+
+    /// Returns the columns that the agency publishes although they do not fit the card.
+    pub fn accepted_misfits(&self) -> &[String] {
+        &self.accepted_misfits
     }
 
     /// Returns the table's location within the file (sheet, archive member, layout and lines to skip), as declared

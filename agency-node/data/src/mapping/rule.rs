@@ -257,6 +257,11 @@ impl Rule {
         self.codes.is_some()
     }
 
+    /// Whether the rule gives a number another value.
+    pub(super) fn converts_numbers(&self) -> bool {
+        self.is_computed() || self.linear.is_some()
+    }
+
     /// Returns whether the rule's input is an expression.
     pub(super) fn is_computed(&self) -> bool {
         matches!(self.origin, Origin::Expression(_))

@@ -1,11 +1,13 @@
 //! The names and statistics of a registered dataset's columns, which help its owner write the dataset card. The
 //! statistics must not be published.
 
+use tributary_value::time_unit::seconds_in;
+
 use super::Records;
 use crate::DataError;
 use crate::mapping::MappedTable;
 use crate::source::{
-    Format, LABEL, Number, PERSON, Row, Table as _, column_key, timedelta_columns,
+    Format, LABEL, Number, PERSON, Row, Table as _, Timedeltas, column_key, timedelta_columns,
 };
 
 /// Statistics of a column, for the data's owner only.
@@ -39,14 +41,35 @@ impl Records {
         self.mapping.inputs(column)
     }
 
-    /// Returns a source of these job `columns` that holds time spans, if the mapping does not say in which unit to read them.
+    /// Whether the table has a column of time spans.
+    pub fn has_timedeltas(&self) -> bool {
+        !timedelta_columns(&self.files()).is_empty()
+    }
+
+    /// Returns a source of these job `columns` that holds time spans, if nothing says in which unit to read them.
     pub fn find_timedeltas_without_unit(&self, columns: &[String]) -> Option<String> {
-        if self.mapping.states_timedeltas() {
+        self.find_timedeltas(columns, |unit| unit.is_none())
+    }
+
+    /// Like [`Self::find_timedeltas_without_unit`], but also finds time spans that are read in another unit than days.
+    pub fn find_timedeltas_in_other_unit(&self, columns: &[String]) -> Option<String> {
+        self.find_timedeltas(columns, |unit| unit != seconds_in("days"))
+    }
+
+    fn find_timedeltas(
+        &self,
+        columns: &[String],
+        is_wanted: fn(Option<u32>) -> bool,
+    ) -> Option<String> {
+        if self.mapping.timedeltas() == Some(Timedeltas::Stored) {
             return None;
         }
         let sources = columns.iter().flat_map(|column| self.source_columns(column));
         let keys = Vec::from_iter(sources.map(|name| column_key(&name)));
-        timedelta_columns(&self.files()).into_keys().find(|name| keys.contains(&column_key(name)))
+        let units = self.mapping.span_units();
+        let is_found =
+            |name: &String| keys.contains(&column_key(name)) && is_wanted(units.seconds_of(name));
+        timedelta_columns(&self.files()).into_keys().find(is_found)
     }
 
     /// Whether the records are a folder's files, which have the column [`FILE_NAME`](crate::source::FILE_NAME).

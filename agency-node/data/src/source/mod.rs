@@ -59,8 +59,8 @@ use format::folder::{LINES_PER_PART, Parts, locate_line};
 pub(crate) use format::folder::{is_stray, part_encoding_problem, part_files};
 pub use format::json::JsonLines;
 pub use format::parquet::{
-    EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, Timedeltas, embedded_card, list_of_field,
-    parquet_parts, timedelta_columns,
+    EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, SpanUnits, Timedeltas, embedded_card,
+    list_of_field, parquet_parts, timedelta_columns,
 };
 
 /// The file format of a table.
@@ -158,7 +158,7 @@ pub struct ReadOptions {
     /// The time zone to which timestamps with a UTC offset are converted.
     pub zone: Zone,
     /// The unit in which the time spans of a Parquet file are read.
-    pub timedeltas: Timedeltas,
+    pub timedeltas: SpanUnits,
     /// The shape to which the images of a folder are converted.
     pub shape: Option<Shape>,
     /// How those images are decoded.
@@ -208,7 +208,7 @@ impl ReadOptions {
             encoding: None,
             utf8_parts: BTreeSet::new(),
             zone,
-            timedeltas: Timedeltas::Stored,
+            timedeltas: SpanUnits::default(),
             shape: None,
             appearance: Appearance::Shown,
             types,
@@ -280,7 +280,7 @@ fn open_plain(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>, Data
             let file = File::open(path).map_err(format::container::io_error(path))?;
             let table = ParquetTable::new(file).map_err(|e| text_file::misnamed_parquet(path, e));
             table.map(|t| {
-                let t = t.in_zone(options.zone.clone()).with_timedeltas(options.timedeltas);
+                let t = t.in_zone(options.zone.clone()).with_timedeltas(&options.timedeltas);
                 Box::new(t.with_stored_types(options.types.clone())) as _
             })
         }

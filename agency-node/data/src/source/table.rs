@@ -224,6 +224,8 @@ pub struct UnmappedCodes {
     pub column: String,
     /// Number of cells with an unlisted code.
     pub cells: u64,
+    /// Whether those cells became missing. Otherwise they were kept, or got the rule's default.
+    pub are_dropped: bool,
     /// The first 200 distinct unlisted codes, each with its number of cells. Empty unless the table was read with
     /// `recording_unlisted_codes`.
     pub codes: Vec<(String, u64)>,

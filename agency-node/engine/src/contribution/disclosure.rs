@@ -64,6 +64,9 @@ fn describe_training(plan: &Plan, operation: &OperationPlan) -> String {
     if operation.recount.is_some() {
         clauses.push("one of the numbers counts the records or persons that the round uses");
     }
+    if operation.recount.as_ref().is_some_and(|count| count.targets > 0) {
+        clauses.push("one more for each target counts those that have a label for it");
+    }
     clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
 }
 

@@ -65,8 +65,15 @@ impl Contribution for Training {
             }
         }?;
         if let Some(recount) = &operation.recount {
-            let weight = recount.weight * operation.clip_norm_at(state);
-            result.sum = result.sum.followed_by(&BoundedSum::count(&sample).scaled(weight));
+            let clip_norm = operation.clip_norm_at(state);
+            if recount.targets > 0 {
+                let labelled = data.count_labelled_units(&sample, persons.is_some());
+                result.sum =
+                    result.sum.followed_by(&labelled.scaled(recount.label_weight() * clip_norm));
+            }
+            result.sum = result
+                .sum
+                .followed_by(&BoundedSum::count(&sample).scaled(recount.weight * clip_norm));
         }
         Ok(result)
     }

@@ -2,7 +2,7 @@
 //! after each batch. The adapter also records what a dataset does not keep: identifiers, exposures (the time or size to which
 //! a count is proportional), unscaled numbers, and the rows that the model cannot read.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use tributary_data::source::survey::is_placeholder;
 use tributary_data::source::{ArrayProblem, Cell, Defect, Notes, Number, Row, Table};
@@ -116,6 +116,8 @@ pub(super) struct InvalidDate {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NumberRange {
     pub(super) count: u64,
+    /// Those that exceed a bound of the model by more than the distance between its bounds.
+    pub(super) far: u64,
     pub(super) min: f64,
     pub(super) max: f64,
 }
@@ -129,8 +131,10 @@ pub(super) struct LabelledTable<'a> {
     reads_text: bool,
     /// The features that are vectors or arrays, by column.
     wide_features: HashMap<String, FeatureSpec>,
-    /// The columns of the numeric features.
-    numeric_columns: HashSet<String>,
+    /// The columns of the numeric features, with their bounds.
+    numeric_columns: HashMap<String, (f64, f64)>,
+    /// Those bounds by selected column.
+    bounds: Vec<Option<(f64, f64)>>,
     /// The number of placeholders that were read as missing numbers, by selected column.
     placeholders: BTreeMap<usize, u64>,
     /// The label's index among the selected columns.
@@ -163,8 +167,11 @@ impl<'a> LabelledTable<'a> {
         let observed =
             TableObservations { categories: categories.collect(), ..TableObservations::default() };
         let wide = spec.features.iter().filter(|feature| feature.is_vector() || feature.is_array());
-        let numeric = spec.features.iter().filter(|feature| {
-            matches!(feature, FeatureSpec::Numeric { .. } | FeatureSpec::Block { .. })
+        let numeric = spec.features.iter().filter_map(|feature| match *feature {
+            FeatureSpec::Numeric { min, max, .. } | FeatureSpec::Block { min, max, .. } => {
+                Some((feature, (min, max)))
+            }
+            _ => None,
         });
         Self {
             table,
@@ -175,9 +182,11 @@ impl<'a> LabelledTable<'a> {
                 .map(|feature| (feature.name().to_owned(), feature.clone()))
                 .collect(),
             numeric_columns: numeric
-                .flat_map(FeatureSpec::columns)
-                .map(|name| name.to_string())
+                .flat_map(|(feature, bounds)| {
+                    feature.columns().map(move |name| (name.to_string(), bounds))
+                })
                 .collect(),
+            bounds: Vec::new(),
             placeholders: BTreeMap::new(),
             label: None,
             columns: Vec::new(),
@@ -229,7 +238,7 @@ impl<'a> LabelledTable<'a> {
         }
         let has_placeholder = |at: &usize| {
             matches!(self.row.cell(*at), Cell::Text(text) if is_placeholder(text))
-                && self.numeric_columns.contains(&self.columns[*at])
+                && self.numeric_columns.contains_key(&self.columns[*at])
                 && matches!(self.row.number(*at), Number::Invalid)
         };
         let positions = Vec::from_iter((0..self.observations.ranges.len()).filter(has_placeholder));
@@ -349,6 +358,8 @@ impl<'a> LabelledTable<'a> {
             let number =
                 if let Number::Finite(number) = row.number(at) { number } else { f64::NAN };
             range.count += u64::from(!number.is_nan());
+            let is_far = |(min, max): (f64, f64)| (min - number).max(number - max) > max - min;
+            range.far += u64::from(self.bounds[at].is_some_and(is_far));
             (range.min, range.max) = (range.min.min(number), range.max.max(number));
             batch.numbers.extend(self.extras.numbers.then_some(number));
         }
@@ -379,8 +390,11 @@ impl Table for LabelledTable<'_> {
         self.label = columns.iter().position(|column| column == LABEL);
         let mut source_columns: Vec<String> =
             columns.iter().filter(|name| *name != LABEL).cloned().collect();
-        let empty_range = NumberRange { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY };
+        let empty_range =
+            NumberRange { count: 0, far: 0, min: f64::INFINITY, max: f64::NEG_INFINITY };
         self.observations.ranges = vec![empty_range; source_columns.len()];
+        self.bounds =
+            source_columns.iter().map(|name| self.numeric_columns.get(name).copied()).collect();
         source_columns.extend(self.exposure.map(str::to_owned));
         source_columns.extend_from_slice(self.extras.ids);
         self.columns = source_columns;

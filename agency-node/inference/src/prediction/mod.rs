@@ -15,6 +15,7 @@ mod report;
 mod request;
 mod rows;
 mod true_labels;
+mod unusable;
 mod warnings;
 
 use std::os::unix::fs::MetadataExt as _;

@@ -12,14 +12,14 @@ pub(super) fn predict(
     trainer: &mut dyn Trainer,
     (model, parameters): (&ModelDescription, &[f32]),
     data: &Dataset,
-) -> Result<Vec<f32>, TrainerError> {
+) -> Result<Vec<f64>, TrainerError> {
     let (normalisation, width) = (&model.normalisation, model.data.input_width());
     let rows = Vec::from_iter(0..data.len() as u32);
     let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
-    let mut values = network.values(&rows, width, NetworkValues::Outputs)?;
+    let values = network.values(&rows, width, NetworkValues::Outputs)?;
     let outputs = (values.len() / rows.len().max(1)).max(1);
     if model.model.has_own_loss() {
-        return Ok(values);
+        return Ok(values.into_iter().map(f64::from).collect());
     }
     // The targets are the last of a record's values.
     let first_target = width.saturating_sub(outputs);
@@ -29,8 +29,10 @@ pub(super) fn predict(
         std::iter::repeat_n((feature, moments.unwrap_or((&0.0, &1.0))), feature.width())
     });
     let encodings: Vec<_> = encodings.skip(first_target).collect();
-    for (value, (feature, (mean, inverse_sd))) in values.iter_mut().zip(encodings.iter().cycle()) {
-        *value = feature.decode(f64::from(*value / **inverse_sd + **mean)) as f32;
-    }
-    Ok(values)
+    let decoded = values.into_iter().zip(encodings.iter().cycle());
+    Ok(decoded
+        .map(|(value, (feature, (mean, inverse_sd)))| {
+            feature.decode(f64::from(value / **inverse_sd + **mean))
+        })
+        .collect())
 }

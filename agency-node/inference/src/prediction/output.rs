@@ -17,6 +17,8 @@ pub(super) struct Layout {
     pub is_empty: Vec<bool>,
     /// Their shape in an array.
     pub shape: Vec<usize>,
+    /// Whether they are written with 64 bits instead of 32.
+    pub is_wide: bool,
 }
 
 /// An output whose header has been written.
@@ -43,7 +45,7 @@ pub(super) fn is_npy_path(path: &Path) -> bool {
 impl Layout {
     /// Returns the layout of a list of values.
     pub fn flat(names: Vec<String>) -> Self {
-        Self { is_empty: vec![false; names.len()], shape: vec![names.len()], names }
+        Self { is_empty: vec![false; names.len()], shape: vec![names.len()], names, is_wide: false }
     }
 }
 
@@ -58,7 +60,7 @@ impl<'a> Output<'a> {
     ) -> io::Result<Self> {
         let encoder = if is_npy_path(path) {
             let mut file = BufWriter::new(file);
-            file.write_all(&numpy_header(0, &layout.shape))?;
+            file.write_all(&numpy_header(0, &layout.shape, layout.is_wide))?;
             Encoder::Numpy(file)
         } else {
             let mut csv = csv::Writer::from_writer(file);
@@ -77,19 +79,19 @@ impl<'a> Output<'a> {
         &mut self,
         batch: &BatchRows,
         data: Option<&Dataset>,
-        mut values: Vec<f32>,
+        mut values: Vec<f64>,
     ) -> io::Result<()> {
         let width = self.layout.names.len();
         let mut records = (0..).zip(values.chunks_mut(width.max(1)));
         let (mut ids, mut nan_row) =
-            (batch.ids.chunks(self.id_count.max(1)), vec![f32::NAN; width]);
+            (batch.ids.chunks(self.id_count.max(1)), vec![f64::NAN; width]);
         for state in &batch.states {
             let record = if matches!(state, RowState::Unscored(_)) { None } else { records.next() };
             let text_problem = record.as_ref().and_then(|(at, _)| data?.text_problem(*at));
             let row = record.map_or(&mut nan_row[..], |(_, row)| row);
             let unpredicted =
                 row.iter_mut().zip(&self.layout.is_empty).filter(|(_, empty)| **empty);
-            unpredicted.for_each(|(value, _)| *value = f32::NAN);
+            unpredicted.for_each(|(value, _)| *value = f64::NAN);
             self.write_row(
                 ids.next().unwrap_or_default(),
                 row,
@@ -105,7 +107,7 @@ impl<'a> Output<'a> {
             Encoder::Csv(mut csv) => csv.flush()?,
             Encoder::Numpy(mut file) => {
                 file.rewind()?;
-                file.write_all(&numpy_header(self.rows, &self.layout.shape))?;
+                file.write_all(&numpy_header(self.rows, &self.layout.shape, self.layout.is_wide))?;
                 file.flush()?;
             }
         }
@@ -121,17 +123,22 @@ impl<'a> Output<'a> {
     fn write_row(
         &mut self,
         ids: &[Vec<u8>],
-        row: &[f32],
+        row: &[f64],
         obstacle: Option<Obstacle>,
     ) -> io::Result<()> {
         self.rows += 1;
+        let (is_wide, narrow) =
+            (self.layout.is_wide, Vec::from_iter(row.iter().map(|value| *value as f32)));
         let csv = match &mut self.encoder {
             Encoder::Csv(csv) => csv,
-            Encoder::Numpy(file) => {
+            Encoder::Numpy(file) if is_wide => {
                 return row.iter().try_for_each(|value| file.write_all(&value.to_le_bytes()));
             }
+            Encoder::Numpy(file) => {
+                return narrow.iter().try_for_each(|value| file.write_all(&value.to_le_bytes()));
+            }
         };
-        let codes = self.coder.cells(row, obstacle).into_iter().map(String::into_bytes);
+        let codes = self.coder.cells(&narrow, obstacle).into_iter().map(String::into_bytes);
         let copied = ids.iter().cloned().chain(codes).map(|mut cell| {
             // The cell need not be UTF-8.
             if is_formula(&String::from_utf8_lossy(&cell)) {
@@ -140,19 +147,27 @@ impl<'a> Output<'a> {
             }
             cell
         });
-        let to_cell = |(value, is_empty): (&f32, &bool)| {
-            if *is_empty { Vec::new() } else { value.to_string().into_bytes() }
+        let to_cell = |(value, is_empty): (&f64, &bool)| {
+            if *is_empty {
+                Vec::new()
+            } else if is_wide {
+                value.to_string().into_bytes()
+            } else {
+                (*value as f32).to_string().into_bytes()
+            }
         };
         Ok(csv.write_record(copied.chain(row.iter().zip(&self.layout.is_empty).map(to_cell)))?)
     }
 }
 
-/// The header of a NumPy file, format 1.0, with an array of 32-bit floats. Its length does not depend on `rows`.
-fn numpy_header(rows: usize, shape: &[usize]) -> Vec<u8> {
+/// The header of a NumPy file, format 1.0, with an array of 32-bit or 64-bit floats. Its length does not depend on `rows`.
+fn numpy_header(rows: usize, shape: &[usize], is_wide: bool) -> Vec<u8> {
+    let bytes = if is_wide { 8 } else { 4 };
     const MAGIC: &[u8] = b"\x93NUMPY\x01\x00";
     let shape = shape.iter().map(usize::to_string).collect::<Vec<_>>().join(", ");
-    let describe =
-        |rows| format!("{{'descr': '<f4', 'fortran_order': False, 'shape': ({rows}, {shape}), }}");
+    let describe = |rows| {
+        format!("{{'descr': '<f{bytes}', 'fortran_order': False, 'shape': ({rows}, {shape}), }}")
+    };
     // Pad the header so that the array data begins at a multiple of 64 bytes. The count includes the header's two-byte
     // length field and its final line feed.
     let fixed = MAGIC.len() + 2 + 1;

@@ -3,7 +3,7 @@
 
 use tributary_data::sums::rows_per_call;
 use tributary_job::LabelScale;
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
 use tributary_model_files::columns::{input_names, network_shape, output_names};
 use tributary_training::Trainer;
 use tributary_training::scoring::evaluation::predict;
@@ -41,6 +41,7 @@ impl Outputs<'_> {
         if labelled.targets_are_features() && model.model.has_own_loss() {
             layout.shape = network_shape(&model.model, labelled);
         }
+        layout.is_wide = needs_64_bits(labelled) && !model.model.has_own_loss();
         let tasks = labelled.label.tasks().into_iter().zip(labelled.predicted_tasks());
         for (task, _) in tasks.filter(|(_, is_predicted)| !is_predicted) {
             layout.is_empty[task.outputs].fill(true);
@@ -59,16 +60,17 @@ impl Outputs<'_> {
         &mut self,
         table: &Table,
         batch: &BatchRows,
-    ) -> Result<Vec<f32>, InferenceError> {
+    ) -> Result<Vec<f64>, InferenceError> {
+        let widen = |values: Vec<f32>| Vec::from_iter(values.into_iter().map(f64::from));
         let SharedModel { host, path, model, file, assets, .. } = self.shared;
         let (data, rows, norm) = (&table.dataset, table.all_rows(), &model.normalisation);
         if self.request.xgboost.is_some() {
-            return Ok(booster::inputs(self.spec, data, &batch.numbers));
+            return Ok(widen(booster::inputs(self.spec, data, &batch.numbers)));
         }
         if self.request.inputs {
             let mut values = Vec::new();
             data.features(&rows, norm, &mut values);
-            return Ok(values);
+            return Ok(widen(values));
         }
         // A trainer of trees is cheap to create, and would keep every batch in its cache.
         let kept = self.trainer.take().filter(|_| model.model.family().forest().is_none());
@@ -77,15 +79,36 @@ impl Outputs<'_> {
         if let Some(adapted) = self.adapted {
             let records = self.shared.records(trainer, adapted, (table, &rows))?;
             let found = adapted.regression.predict(&records);
-            return found.map_err(|error| InferenceError::file(path, error));
+            return found.map(widen).map_err(|error| InferenceError::file(path, error));
         }
         if model.data.targets_are_features() {
             return Ok(network::predict(trainer, (model, &file.parameters), data)?);
         }
         let values = predict(trainer, &file.parameters, data, &rows, norm)?;
         // Convert predicted numbers and counts from the training scale to the label's units.
-        let Some(scale) = LabelScale::from_data(&model.data, norm) else { return Ok(values) };
-        let answers = to_label_units(&scale, &values, Some(&batch.exposures));
-        Ok(answers.into_iter().map(|value| value as f32).collect())
+        let Some(scale) = LabelScale::from_data(&model.data, norm) else {
+            return Ok(widen(values));
+        };
+        Ok(to_label_units(&scale, &values, Some(&batch.exposures)))
     }
+}
+
+/// Whether a model predicts a number whose range is small for its size, as a day of Unix seconds is. Within this limit, 32 bits
+/// resolve a hundred-thousandth of the range.
+fn needs_64_bits(data: &DataSpec) -> bool {
+    const MAX_SIZE_PER_RANGE: f64 = 100.0;
+    let is_far_from_zero =
+        |min: f64, max: f64| min.abs().max(max.abs()) > MAX_SIZE_PER_RANGE * (max - min);
+    if let LabelValues::Number { min, max } = data.label.values {
+        return is_far_from_zero(min, max);
+    }
+    data.targets_are_features()
+        && data.features.iter().any(|feature| match *feature {
+            FeatureSpec::Numeric { min, max, .. }
+            | FeatureSpec::Block { min, max, .. }
+            | FeatureSpec::Array { min, max, .. } => is_far_from_zero(min, max),
+            FeatureSpec::Category { .. }
+            | FeatureSpec::Vector { .. }
+            | FeatureSpec::Words { .. } => false,
+        })
 }

@@ -32,6 +32,9 @@ pub struct Request {
     /// `score` uses this.
     #[arg(long, hide = true, conflicts_with_all = ["id", "inputs", "xgboost", "CodeOptions"])]
     pub labels: bool,
+    /// Predict even if the model cannot use a column, because it has another coding system, other spellings or another unit.
+    #[arg(long)]
+    pub show_withheld: bool,
 }
 
 impl Request {

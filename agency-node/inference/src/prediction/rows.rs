@@ -6,11 +6,13 @@ use tributary_data::source::{Table, column_key};
 use tributary_data::{Assets, DataError, Dataset, DatePartsTable};
 use tributary_job::account::RowAccount;
 use tributary_job::spec::{DataSpec, LabelSpec};
+use tributary_messages::withheld::{self, Delivery};
 
 use super::Request;
 use super::labelled::{
     BatchRows, InvalidDate, LABEL, LabelledTable, PLACEHOLDER_LABEL, RetainedColumns,
 };
+use super::unusable::Evidence;
 use super::warnings::{self, CellCounts};
 use crate::error::InferenceError;
 use crate::source::{Source, identifying_columns, read_dataset};
@@ -125,6 +127,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// If the table has rows, but the model can read none. That is no error if they get a flag or an empty code.
+    /// Also if the model cannot use a column, unless the request accepts that.
     pub fn finish(self, request: &Request) -> Result<(RowAccount, Vec<String>), InferenceError> {
         let (spec, notes) = (self.model_data, self.table.notes());
         let dates = self
@@ -150,8 +153,19 @@ impl<'a> Reader<'a> {
         }
         found.extend(warnings::input_warnings(spec, &self.cells, &observed));
         found.extend(warnings::change_warnings(spec, &account, &observed));
+        let (cells, observed) = (&self.cells, &observed);
+        let mut doubts =
+            Evidence { spec, account: &account, cells, observed, notes: &notes }.doubts();
+        if !doubts.is_empty() {
+            // The warnings name the values.
+            doubts.extend(found.iter().cloned());
+        }
+        let way_out = "To get the predictions anyway, add --show-withheld";
+        let delivery = withheld::decide(&doubts, request.show_withheld, way_out)
+            .map_err(InferenceError::Withheld)?;
+        found.extend((delivery == Delivery::Marked).then(|| withheld::MARK.to_owned()));
         found.extend(
-            warnings::exposure_warning(spec, &observed).filter(|_| request.wants_predictions()),
+            warnings::exposure_warning(spec, observed).filter(|_| request.wants_predictions()),
         );
         Ok((account, found))
     }

@@ -30,11 +30,11 @@ const MAX_NAMED_VALUES: usize = 5;
 #[derive(Default)]
 pub(super) struct CellCounts {
     /// The clamped cells of each feature.
-    clamped: Vec<u64>,
+    pub clamped: Vec<u64>,
     /// The empty cells of each feature of numbers or words.
-    missing: Vec<u64>,
+    pub missing: Vec<u64>,
     /// The cells with a value, of each feature of categories.
-    categories: Vec<u64>,
+    pub categories: Vec<u64>,
     /// The records whose texts say nothing.
     blank_texts: usize,
 }
@@ -224,24 +224,39 @@ pub(super) fn unscored_warnings(
 }
 
 /// Widens a range of decimal years to three decimals, for display.
-fn rounded(NumberRange { count, min, max }: NumberRange) -> NumberRange {
-    NumberRange { count, min: (min * 1000.0).floor() / 1000.0, max: (max * 1000.0).ceil() / 1000.0 }
+fn rounded(NumberRange { count, far, min, max }: NumberRange) -> NumberRange {
+    NumberRange {
+        far,
+        count,
+        min: (min * 1000.0).floor() / 1000.0,
+        max: (max * 1000.0).ceil() / 1000.0,
+    }
 }
 
 fn absent_column_warning(column: &str) -> String {
     format!("column {column:?} is absent or empty in every row: the model reads it as missing")
 }
 
-/// Returns a sentence that names a column's unknown categories that are frequent, or that differ from one of the model's
-/// only in case, accents or spaces.
-fn name_unknown_values(
-    spec: &DataSpec,
+/// A category that the model does not list, and that is no rare value.
+pub(super) struct UnknownValue<'a> {
+    text: String,
+    pub cells: u64,
+    /// The model's value from which it differs only in case, accents or spaces.
+    resembled: Option<&'a String>,
+}
+
+/// Returns a column's unknown categories that are frequent or resemble one of the model's, the most frequent first.
+pub(super) fn list_unknown_values<'a>(
+    spec: &'a DataSpec,
     column: &str,
     observed: &TableObservations,
-) -> Option<String> {
-    let texts = observed.categories.get(column)?;
-    let feature = spec.features.iter().find(|feature| feature.name() == column)?;
-    let FeatureSpec::Category { values, .. } = feature else { return None };
+) -> Vec<UnknownValue<'a>> {
+    let feature = spec.features.iter().find(|feature| feature.name() == column);
+    let (Some(texts), Some(FeatureSpec::Category { values, .. })) =
+        (observed.categories.get(column), feature)
+    else {
+        return Vec::new();
+    };
     let index = ValueIndex::new((0..).zip(values.iter().map(String::as_str)));
     let plain = |text: &str| unaccented(text).replace(' ', "");
     let by_plain: HashMap<_, _> = values.iter().map(|value| (plain(value), value)).collect();
@@ -249,15 +264,27 @@ fn name_unknown_values(
     unknown.retain(|&(text, _)| !is_missing(text) && index.find(text).is_none());
     unknown.sort_unstable_by_key(|&(text, cells)| (Reverse(cells), text));
     let describe = |(text, cells): (&[u8], u64)| {
-        let text = String::from_utf8_lossy(text);
+        let text = String::from_utf8_lossy(text).into_owned();
         let is_frequent =
             cells >= MIN_FREQUENT_CELLS && cells as f64 >= FREQUENT_SHARE * observed.records as f64;
-        match by_plain.get(&plain(&text)) {
-            Some(value) => Some(format!("{text:?} ({cells}) resembles {value:?}")),
-            None => is_frequent.then(|| format!("{text:?} ({cells})")),
-        }
+        let resembled = by_plain.get(&plain(&text)).copied();
+        (is_frequent || resembled.is_some()).then_some(UnknownValue { text, cells, resembled })
     };
-    let named: Vec<_> = unknown.into_iter().filter_map(describe).take(MAX_NAMED_VALUES).collect();
+    unknown.into_iter().filter_map(describe).collect()
+}
+
+/// Returns a sentence that names the first of [`list_unknown_values`].
+fn name_unknown_values(
+    spec: &DataSpec,
+    column: &str,
+    observed: &TableObservations,
+) -> Option<String> {
+    let describe = |UnknownValue { text, cells, resembled }| match resembled {
+        Some(value) => format!("{text:?} ({cells}) resembles {value:?}"),
+        None => format!("{text:?} ({cells})"),
+    };
+    let unknown = list_unknown_values(spec, column, observed).into_iter();
+    let named: Vec<_> = unknown.map(describe).take(MAX_NAMED_VALUES).collect();
     (!named.is_empty()).then(|| format!(" Among the values: {}.", named.join(", ")))
 }
 
@@ -271,12 +298,12 @@ fn range_warning(
 ) -> Option<String> {
     let found = ranges.reduce(|a, b| NumberRange {
         count: a.count + b.count,
+        far: a.far + b.far,
         min: a.min.min(b.min),
         max: a.max.max(b.max),
     })?;
     let are_many = outside as f64 >= NOTABLE_SHARE_OUTSIDE * found.count as f64;
-    let is_distant = (min - found.min).max(found.max - max) > max - min;
-    (outside > 0 && (are_many || is_distant)).then(|| {
+    (outside > 0 && (are_many || found.far > 0)).then(|| {
         format!(
             "{name}: {outside} of {} values are outside the model's range of {min} to {max} and count as the nearest \
              bound; the table's values range from {} to {}",

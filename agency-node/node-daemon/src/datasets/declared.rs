@@ -31,9 +31,9 @@ pub fn default_for(rows: u64) -> u64 {
 pub(crate) fn describe_excess(declared: u64, rows: u64) -> Option<String> {
     (rows > declared).then(|| {
         format!(
-            "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: in query \
-             answers, counts may be clipped, which also makes sums and means wrong. Training may leave rows out or \
-             take steps that are too large"
+            "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: \
+             training may leave rows out or take steps that are too large, and answers are withheld once the table \
+             outgrows the room in their sums"
         )
     })
 }

@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tributary_data::mapping::Mapping;
 
 use crate::datasets::records::Kind;
 use crate::datasets::{duplicates, location};
@@ -195,6 +196,12 @@ pub fn source_salt(source: &Source, salt: &[u8]) -> Vec<u8> {
         .0
         .to_vec();
     }
+    if let Some(units) = span_units_of_card(source) {
+        salt =
+            tributary_secagg::hash("tributary/dataset-span-units/v1", &[&salt, units.as_bytes()])
+                .0
+                .to_vec();
+    }
     if source.card_rules.is_empty() {
         return salt;
     }
@@ -209,12 +216,21 @@ pub fn read_alike(a: &Source, b: &Source) -> bool {
 
 /// Lists the values of the card that may keep a row from being skipped, if there are any.
 fn spared_values(source: &Source) -> Option<String> {
-    let text = source.mapping.as_deref().filter(|text| text.contains("skip_rows"))?;
-    let mapping = tributary_data::mapping::Mapping::parse(text)
-        .ok()?
-        .with_card_rules(source.card_rules.clone());
+    let mapping = parse_mapping_with(source, "skip_rows")?;
     let values = mapping.spared_values();
     (!values.is_empty()).then(|| serde_json::json!(values).to_string())
+}
+
+/// Lists the units in which the card has time spans read, if there are any.
+fn span_units_of_card(source: &Source) -> Option<String> {
+    let units = parse_mapping_with(source, "timedeltas")?.span_units().by_column;
+    (!units.is_empty()).then(|| serde_json::json!(units).to_string())
+}
+
+/// Returns the mapping with the card's rules, unless it cannot have this `setting`.
+fn parse_mapping_with(source: &Source, setting: &str) -> Option<Mapping> {
+    let text = source.mapping.as_deref().filter(|text| text.contains(setting))?;
+    Some(Mapping::parse(text).ok()?.with_card_rules(source.card_rules.clone()))
 }
 
 fn mapping_salt(source: &Source, salt: &[u8]) -> Vec<u8> {

@@ -30,6 +30,8 @@ mod waits;
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
+use tributary_catalogue::{CardError, DatasetCard};
+use tributary_data::mapping::CardRules;
 use tributary_profile::conformance::Conformance;
 
 pub use self::baseline::delete_baseline;
@@ -37,7 +39,7 @@ use self::basis::Basis;
 pub use self::inputs::Inputs;
 pub use self::problem::{
     BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, Effect, Fix, INVALID_POLICY, MISSING_COLUMN,
-    Problem, UNREADABLE_SOURCE,
+    OPEN_TIME_UNIT, Problem, ROWS_PER_PERSON, UNREADABLE_SOURCE,
 };
 pub(crate) use self::schedule::{Intervals, Schedule};
 pub use self::stored::{Findings, Remark, Stored};
@@ -128,6 +130,26 @@ pub fn examine(inputs: &Inputs, row: &DatasetRow) -> (Findings, Option<Conforman
         _ = Stored::save_findings(data_dir, &row.name, findings.clone());
     }
     (findings, conformance)
+}
+
+/// Returns the problems that a dataset would have if `card` were published. It stores nothing.
+///
+/// # Errors
+/// If the card is too large to be published.
+pub fn examine_card(
+    inputs: &Inputs,
+    row: &DatasetRow,
+    card: &DatasetCard,
+) -> Result<Vec<Problem>, CardError> {
+    let mut row = row.clone();
+    row.source.card_rules = CardRules::new(&card.codebook());
+    row.source.person.clone_from(&card.person);
+    let text = card.to_canonical()?;
+    let mut subject = Subject::new(inputs, &row);
+    subject.card = Some(&text);
+    subject.is_draft = true;
+    subject.terms.codebook_key = card.key.clone().or(subject.terms.codebook_key);
+    Ok(pass::run(&subject, Basis::new(&subject)).0.problems)
 }
 
 /// Makes the table of these findings the one with which later exports are compared, also for the jobs in progress. Returns the

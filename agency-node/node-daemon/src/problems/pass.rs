@@ -84,6 +84,7 @@ fn read_rows(
     findings.counts = used.lines;
 
     let codebook = subject.codebook();
+    findings.problems.extend(source::find_open_time_unit(name, records, &codebook));
     let conformance = conformance::compare(&used.records, &codebook)?;
     findings.shares = conformance.shares();
     // Without a header, a column may first appear after the rows that the search for missing columns reads.
@@ -109,7 +110,12 @@ fn read_rows(
             _ => has_cause,
         };
         match values::to_problem(name, &finding, &conformance, &codebook) {
-            Some(problem) if !is_consequence => findings.problems.push(problem),
+            Some(mut problem) if !is_consequence => {
+                if !subject.is_draft && values::is_accepted(&problem, records) {
+                    problem.effect = Effect::Attention;
+                }
+                findings.problems.push(problem);
+            }
             _ => findings.remarks.push(values::to_remark(finding)),
         }
     }

@@ -14,6 +14,10 @@ pub const MISSING_COLUMN: &str = "missing_column";
 pub const CHANGED_FORMAT: &str = "changed_format";
 /// The code of a table with more rows than were declared.
 pub const EXCESS_ROWS: &str = "excess_rows";
+/// The code of time spans whose unit nothing states.
+pub const OPEN_TIME_UNIT: &str = "open_time_unit";
+/// The code of a person who has more rows than the card allows.
+pub const ROWS_PER_PERSON: &str = "rows_per_person";
 /// The code of a damaged export.
 pub const BROKEN_EXPORT: &str = "broken_export";
 /// The code of a record key whose SQL has changed.

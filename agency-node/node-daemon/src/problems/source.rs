@@ -3,10 +3,13 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use tributary_catalogue::Codebook;
 use tributary_data::records::{Extent, FormatChanges, Records};
 use tributary_data::source::non_records::Depth;
 
-use super::problem::{CHANGED_FORMAT, Effect, Fix, MISSING_COLUMN, Problem, UNREADABLE_SOURCE};
+use super::problem::{
+    CHANGED_FORMAT, Effect, Fix, MISSING_COLUMN, OPEN_TIME_UNIT, Problem, UNREADABLE_SOURCE,
+};
 use super::stored::{Findings, Remark};
 use crate::datasets::converted::Conversion;
 use crate::datasets::format_changes;
@@ -117,6 +120,29 @@ pub(super) fn find_row_effects(row: &DatasetRow) -> Vec<Problem> {
         Problem::new("row_effects", &row.name, Effect::Attention, hazard.describe().into(), remedy)
     };
     hazards.into_iter().filter(|hazard| hazard.is_serious()).map(to_problem).collect()
+}
+
+/// Returns a problem if a column that the card describes comes from time spans whose unit is open.
+pub(super) fn find_open_time_unit(
+    name: &str,
+    records: &Records,
+    codebook: &Codebook,
+) -> Option<Problem> {
+    let described = codebook.columns.iter().filter(|(_, card)| card.has_type() && !card.hidden);
+    let column = records
+        .find_timedeltas_without_unit(&Vec::from_iter(described.map(|(name, _)| name.clone())))?;
+    let message = format!(
+        "{column} holds time spans, which jobs get in the unit that the file happens to store, such as nanoseconds"
+    );
+    let remedy = format!(
+        "Under [file] of the mapping, set timedeltas = \"card\" if the card gives the column a `unit` such as \"days\", or else \
+         \"days\" or \"stored\": {}",
+        describe_mapping_edit(name)
+    );
+    Some(
+        Problem::new(OPEN_TIME_UNIT, name, Effect::LostRows, message, remedy)
+            .with_fix(Fix::EditMapping),
+    )
 }
 
 /// Adds the rows that look like totals, notes or headers or may be misread, and the pictures that may be.

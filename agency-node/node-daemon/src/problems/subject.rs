@@ -16,6 +16,8 @@ pub(super) struct Subject<'a> {
     pub(super) row: &'a DatasetRow,
     /// The canonical text of the published card.
     pub(super) card: Option<&'a str>,
+    /// Whether `card` is not published yet. The misfits that the agency has accepted are those of an earlier card.
+    pub(super) is_draft: bool,
     pub(super) terms: Terms,
     /// The policy's person column.
     pub(super) person_column: Option<&'a str>,
@@ -40,6 +42,7 @@ impl<'a> Subject<'a> {
             data_dir,
             row,
             card: card_of(name),
+            is_draft: false,
             terms: Terms::new(data_dir, name, &inputs.ledger),
             person_column: inputs.person_column(name),
             protects_persons: inputs.protects_persons(name),
@@ -69,6 +72,7 @@ impl<'a> Subject<'a> {
             data_dir: _,
             row,
             card,
+            is_draft: _,
             terms,
             person_column,
             protects_persons,

@@ -36,7 +36,7 @@ pub struct Terms {
     /// The restriction to all open periods, if the dataset has periods.
     pub(super) filter: Option<PeriodFilter>,
     /// The key that the received codebook proposes.
-    codebook_key: Option<String>,
+    pub(super) codebook_key: Option<String>,
 }
 
 /// A dataset with another budget, whose records are stated to be other ones.

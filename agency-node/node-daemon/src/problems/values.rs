@@ -3,10 +3,13 @@
 use tributary_catalogue::Codebook;
 use tributary_profile::conformance::{Conformance, Finding, FindingKind};
 
-use super::problem::{EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, OTHER_CODES, Problem};
+use super::problem::{
+    EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, OTHER_CODES, Problem, ROWS_PER_PERSON,
+};
 use super::source::describe_mapping_edit;
 use super::stored::Remark;
 use crate::datasets::declared;
+use crate::datasets::records::Records;
 use crate::state::storage::DatasetRow;
 
 /// Returns the problem that a finding is, or `None` if it is only a remark.
@@ -41,6 +44,13 @@ pub(super) fn to_problem(
         FindingKind::DamagedLists => {
             ("unfit_values", loss, (describe_target_remedy(name, finding), Fix::EditMapping))
         }
+        FindingKind::RowsPerPerson => {
+            let remedy = format!(
+                "Ask the central team for a limit that holds by public knowledge, or remove `max_records_per_person` from the card \
+                 (`tributary node dataset card {name} --show`). Do not publish this table's own maximum"
+            );
+            (ROWS_PER_PERSON, loss, (remedy, Fix::EditCard))
+        }
         FindingKind::NoRows => ("no_rows", loss, new_export()),
         FindingKind::IdentifierVariants => {
             let remedy = super::units::describe_spelling_remedy(name);
@@ -69,6 +79,13 @@ pub fn describe_target_remedy(name: &str, finding: &Finding) -> String {
          uses another coding system, give the column `codes = {{}}` on the card, and translate each code with the mapping's \
          `values`: {edit}"
     )
+}
+
+/// Whether the agency has accepted that the values of the problem's column do not fit the card.
+pub(super) fn is_accepted(problem: &Problem, records: &Records) -> bool {
+    let accepted = records.mapping().accepted_misfits();
+    problem.effect == Effect::LostRows
+        && problem.subject.as_ref().is_some_and(|column| accepted.contains(column))
 }
 
 pub(super) fn to_remark(Finding { column, text, .. }: Finding) -> Remark {

@@ -31,6 +31,8 @@ pub enum FindingKind {
     AbsentColumn,
     /// Person identifiers that differ only in spelling.
     IdentifierVariants,
+    /// A person with more rows than the card allows.
+    RowsPerPerson,
     /// The values of cells.
     Values,
     /// Codes that differ only in the place of a dot, which models ignore.
@@ -150,6 +152,17 @@ impl Conformance {
             });
         }
         findings.extend(codebook.person.as_ref().and_then(|name| self.persons.find_variants(name)));
+        let most_rows = self.persons.most_rows;
+        // One such person is serious, because a noisy row account counts persons and would not show the loss.
+        findings.extend(codebook.max_records_per_person.filter(|limit| most_rows > *limit).map(|limit| Finding {
+            kind: FindingKind::RowsPerPerson,
+            column: None,
+            is_serious: true,
+            text: format!(
+                "a person has {most_rows} rows, but max_records_per_person is {limit}. Queries leave out the further rows, \
+                 which researchers may not see"
+            ),
+        }));
         for column in self.columns.iter().filter(|_| self.rows > 0) {
             findings.extend(column.findings(codebook));
             findings.extend(column.find_absent_times(codebook));

@@ -58,6 +58,23 @@ pub struct Conformance {
     pub picture_depth: Option<String>,
 }
 
+impl Conformance {
+    /// Returns the described columns in which no row has a value.
+    #[must_use]
+    pub fn empty_columns(&self) -> Vec<String> {
+        let empty =
+            self.columns.iter().filter(|counts| self.rows > 0 && counts.missing == self.rows);
+        empty.map(|counts| counts.name.clone()).chain(self.unseen.iter().cloned()).collect()
+    }
+
+    /// Removes a column that is no longer described.
+    pub fn forget(&mut self, column: &str) {
+        self.columns.retain(|counts| counts.name != column);
+        self.absent.retain(|name| name != column);
+        self.unseen.retain(|name| name != column);
+    }
+}
+
 /// Reads the last versions of all records, with its mapping and the codebook's rules, and counts the cells that do not fit.
 ///
 /// # Errors

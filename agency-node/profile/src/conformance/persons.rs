@@ -9,7 +9,7 @@ use tributary_data::DataError;
 use tributary_data::identifier::IdentifierRule;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
-use tributary_data::source::{Row, Table as _};
+use tributary_data::source::{Row, Table};
 use tributary_job::account::rows_of_placeholders;
 use tributary_value::matching::{canonical_key, exact_number, fold};
 
@@ -28,6 +28,23 @@ pub struct PersonCounts {
     pub missing_rows: u64,
     /// Number of rows whose identifier an earlier row has, in any spelling.
     pub repeated_rows: u64,
+    /// The most rows that one person has.
+    pub most_rows: u32,
+}
+
+impl PersonCounts {
+    /// Reads the column `person` of a table.
+    ///
+    /// # Errors
+    /// If the table cannot be read or lacks the column.
+    pub fn read(table: &mut dyn Table, person: &str) -> Result<Self, DataError> {
+        table.select(&[person.to_owned()])?;
+        let (mut counter, mut row) = (PersonCounter::new(table.identifier_rule()), Row::default());
+        while table.next(&mut row)? {
+            counter.observe(&row, 0);
+        }
+        Ok(counter.finish())
+    }
 }
 
 /// Reads only the person column of a table, as jobs read it.
@@ -37,12 +54,7 @@ pub struct PersonCounts {
 pub fn count_persons(records: &Records, person: &str) -> Result<PersonCounts, DataError> {
     let mut table =
         MappedTable::new(records.open()?, records.mapping()).with_person_column(Some(person));
-    table.select(&[person.to_owned()])?;
-    let (mut counter, mut row) = (PersonCounter::new(table.identifier_rule()), Row::default());
-    while table.next(&mut row)? {
-        counter.observe(&row, 0);
-    }
-    Ok(counter.finish())
+    PersonCounts::read(&mut table, person)
 }
 
 #[derive(Default)]
@@ -94,6 +106,7 @@ impl PersonCounter {
             missing_rows: self.missing_rows,
             repeated_rows: self.rows.values().copied().map(u64::from).sum::<u64>()
                 - self.keys.len() as u64,
+            most_rows: self.rows.values().copied().max().unwrap_or(0),
             placeholder_rows: rows_of_placeholders(self.rows.into_values().collect()),
         }
     }

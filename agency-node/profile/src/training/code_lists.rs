@@ -147,6 +147,18 @@ impl CodeCounts {
         self.cells.labelled > 0
     }
 
+    /// Returns a pattern for the coding system, if most codes have a digit and all have been counted. Words have no system.
+    #[must_use]
+    pub fn describe_system(&self) -> Option<String> {
+        let codes = self.by_frequency();
+        let with_digits =
+            codes.iter().filter(|code| code.text.contains(|sign: char| sign.is_ascii_digit()));
+        if self.parts.len() >= MAX_COUNTED_CODES || 2 * with_digits.count() <= codes.len() {
+            return None;
+        }
+        super::code_shape::describe_shape(codes.iter().map(|code| code.text.as_str()))
+    }
+
     /// Returns all codes in alphabetical order. Flags are named by their positions, from 1.
     #[must_use]
     pub fn all_codes(&self) -> Vec<String> {

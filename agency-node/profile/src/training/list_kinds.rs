@@ -25,6 +25,9 @@ const MIN_CELLS_PER_COMBINATION: usize = 8;
 /// The limits on how many combinations count as few, in the smallest and in the largest tables.
 const FEW_COMBINATIONS: (usize, usize) = (50, 500);
 
+/// Fewer amounts than this may all have a first group of three digits by chance.
+const MIN_GROUPED_CELLS: usize = 20;
+
 /// The share of a column's codes or cells that must have a property for the column to have it.
 const NEARLY_ALL: f64 = 0.9;
 
@@ -129,6 +132,20 @@ impl CodeCounts {
         let dots_matter = CodesCard::differ_only_in_dots(single);
         (is_input && self.cells.unread < self.cells.labelled)
             .then(|| CodesCard { dots_matter, ..CodesCard::default() })
+    }
+
+    /// Whether the cells are numbers between separators that could be codes as well as a series of measurements: each has at least
+    /// three digits, but the cells repeat values or have a fixed length.
+    #[must_use]
+    pub fn may_be_series(&self) -> bool {
+        let codes = self.by_frequency();
+        let are_numeric_codes = codes
+            .iter()
+            .all(|code| code.text.parse::<f64>().is_ok() && is_numeric_code(&code.text));
+        are_numeric_codes
+            && self.cells.bracketed == 0
+            && !self.judged.is_empty()
+            && self.resembles_series()
     }
 
     /// Whether the cells repeat so often that a model can learn each combination of codes as a category.
@@ -298,6 +315,21 @@ impl CodeCounts {
         };
         Ok(answer.is_none().then_some(warning))
     }
+}
+
+/// Whether some cells could be lists of three-digit codes as well as numbers with commas between thousands, as `401,250,428`
+/// could. Amounts of several sizes would have shorter first groups too, and those from 100,000 to 999,999 are common.
+pub fn may_be_grouped_codes<'a>(cells: impl Iterator<Item = &'a str>) -> bool {
+    let count_groups = |cell: &str| {
+        let is_group =
+            |group: &str| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit());
+        cell.split(',').all(is_group).then(|| cell.split(',').count())
+    };
+    let Some(counts) = cells.map(count_groups).collect::<Option<Vec<usize>>>() else {
+        return false;
+    };
+    let sizes = HashSet::<&usize>::from_iter(&counts);
+    counts.len() >= MIN_GROUPED_CELLS && (sizes.len() > 1 || sizes.iter().any(|size| **size > 2))
 }
 
 fn has_digit(word: &str) -> bool {

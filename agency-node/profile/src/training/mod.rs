@@ -11,6 +11,7 @@ mod choice;
 mod classes;
 mod cleaning;
 mod code_lists;
+mod code_shape;
 mod dates;
 mod described;
 mod follow_up;
@@ -31,7 +32,7 @@ use tributary_data::mapping::Mapping;
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints};
 
 pub use self::code_lists::CodeCounts;
-pub use self::list_kinds::{TargetFacts, TargetReading};
+pub use self::list_kinds::{TargetFacts, TargetReading, may_be_grouped_codes};
 pub use self::plan::{literal, reference};
 pub use self::proposer::propose_for_prediction;
 pub use self::targets::{infer_classes, listed_values};

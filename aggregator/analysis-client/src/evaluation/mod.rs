@@ -52,6 +52,8 @@ pub struct Evaluation {
     forecasts: Vec<Forecast>,
     /// What limits the meaning of the results.
     pub warnings: Vec<String>,
+    /// The reasons for which the results are withheld, besides those that the jobs' row accounts give.
+    pub doubts: Vec<String>,
 }
 
 /// Where a model's results come from.

@@ -43,6 +43,9 @@ pub struct EvaluateArgs {
     /// Show the jobs and their cost, without running them.
     #[arg(plan_option())]
     pub plan: bool,
+    /// Show results that are withheld because they may be wrong, and mark them as unreliable.
+    #[arg(long)]
+    pub show_withheld: bool,
     /// The device for local files.
     #[command(flatten)]
     pub device: DeviceOption,

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use tributary_job::JobSpec;
 use tributary_job::evaluation::LOSS_CAP;
+use tributary_messages::withheld::{self, Delivery};
 use tributary_messages::{note, warning};
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::card::comparison::{Comparison, Evaluated};
@@ -75,9 +76,19 @@ impl Evaluation {
     /// Prints the comparison of the models, and its warnings.
     ///
     /// # Errors
-    /// If a metric cannot be written as JSON.
+    /// If the results are withheld, or a metric cannot be written as JSON.
     pub fn print(&self, args: &EvaluateArgs, finished: &[FinishedJob]) -> Result<()> {
-        let comparison = self.compare(finished);
+        let mut comparison = self.compare(finished);
+        let of_rows = finished.iter().flat_map(|FinishedJob { spec, card }| {
+            card.row_account.iter().flat_map(|account| spec.data.doubt_omissions(account))
+        });
+        let doubts = Vec::from_iter(self.doubts.iter().cloned().chain(of_rows));
+        let way_out = "To see it anyway, marked and at no further cost, repeat the command with --show-withheld";
+        if withheld::decide(&doubts, args.show_withheld, way_out)? == Delivery::Marked {
+            comparison
+                .warnings
+                .extend(self.doubts.iter().cloned().chain([withheld::MARK.to_owned()]));
+        }
         comparison
             .warnings
             .iter()

@@ -52,6 +52,7 @@ impl Evaluation {
             notes: records.notes(),
             forecasts: Vec::new(),
             warnings: records.warnings(),
+            doubts: Vec::new(),
         };
         evaluation.check_same_task()?;
         if evaluation.jobs.iter().any(|job| LabelRange::from_label(&job.data.label).is_some()) {

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use tributary_drafting::columns::Columns;
-use tributary_job::query::QuerySpec;
+use tributary_job::query::{MAX_RECORDS_PER_PERSON, QuerySpec};
 use tributary_sql::{Options, ParsedQuery};
 use tributary_value::terminal::printable;
 
@@ -14,6 +14,23 @@ pub struct SqlQuery {
     /// The SQL.
     pub parsed: ParsedQuery,
     derivations: Derivations,
+}
+
+/// The error for a noisy query over persons when nothing says how many rows a person can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{ROW_LIMIT_NEEDED}: give --records-per-person N, from 1 to {MAX_RECORDS_PER_PERSON}. The noise is proportional to N, and a \
+     person's further rows are left out. Nothing was charged"
+)]
+pub struct RowLimitNeeded;
+
+const ROW_LIMIT_NEEDED: &str = "the query protects persons, and the dataset cards do not say how many rows a person can have (`max_records_per_person`)";
+
+impl RowLimitNeeded {
+    /// Returns the message without the option's name, for a web form.
+    pub fn problem(self) -> String {
+        format!("{ROW_LIMIT_NEEDED}: enter a number from 1 to {MAX_RECORDS_PER_PERSON}")
+    }
 }
 
 impl SqlQuery {
@@ -37,7 +54,7 @@ impl SqlQuery {
     /// Returns the compiled query, and remarks to show with its answer.
     ///
     /// # Errors
-    /// If a variable or the SQL does not fit the columns. In the second case the error is a
+    /// [`RowLimitNeeded`], or if a variable or the SQL does not fit the columns. In the last case the error is a
     /// [`Refusal`](tributary_sql::Refusal).
     pub fn compile(
         &self,
@@ -45,11 +62,25 @@ impl SqlQuery {
         options: &Options,
     ) -> Result<(QuerySpec, Vec<String>)> {
         let extended = self.derivations.extend(columns, &self.parsed.columns(), &[])?;
-        let (query, mut remarks) =
+        let (mut query, mut remarks) =
             self.parsed.compile_with_remarks(&extended.sql_schema(), options)?;
+        bound_rows_of_persons(&mut query, columns)?;
         let query = self.derivations.attach(query, columns)?.with_current_methods();
         remarks.extend(describe_variables(&query));
         remarks.extend(query.compile_derived()?.notes.iter().map(|note| printable(note)));
         Ok((query, remarks))
     }
+}
+
+/// Gives a noisy query the limit on a person's rows that its sensitivity needs, unless its author has stated one. A guess would
+/// not do: a noisy row account counts persons, so it misses a few persons with very many rows.
+fn bound_rows_of_persons(query: &mut QuerySpec, columns: &Columns) -> Result<(), RowLimitNeeded> {
+    let limit = if query.depends_on_row_limit() { columns.rows_per_person } else { Some(1) };
+    let is_noisy = query.noise_multiplier > 0.0;
+    if let Some(person) =
+        query.person.as_mut().filter(|person| is_noisy && person.records == u32::MAX)
+    {
+        person.records = limit.ok_or(RowLimitNeeded)?;
+    }
+    Ok(())
 }

@@ -152,6 +152,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         csv: to_csv(&[&["term"], &CSV_FIELDS[..]].concat(), &objects),
         figure,
         warnings: warnings(family, &terms, &fit, outcome),
+        doubts: doubt_time_bins(&fit, outcome).into_iter().collect(),
         ..Report::default()
     };
     if family == Family::Cox {
@@ -169,6 +170,23 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
     let biased: Vec<(&str, Bias)> =
         shown.filter_map(|(term, _)| Some((term.name.as_str(), term.bias?))).collect();
     Ok(report.with_cautions(bias::warnings(model, context, &biased)))
+}
+
+/// Returns a doubt about a Cox model whose intervals do not allow for its coarse bins of time. Only a noisy fit with strata does.
+fn doubt_time_bins(fit: &Fit, outcome: &Outcome) -> Option<String> {
+    let remedy = if outcome.context.is_exact {
+        "Use fewer strata or terms."
+    } else if outcome.context.methods.has_adaptive_time_bins() {
+        "Unless these times are tied, use a larger epsilon, or bounds of the time column that are closer to its values."
+    } else {
+        "Repeat the fit, because the bins now follow the events."
+    };
+    (fit.has_coarse_times && (fit.strata.is_empty() || outcome.context.is_exact)).then(|| {
+        format!(
+            "The hazard ratios may be biased by more than their intervals allow for, because the bins of follow-up time \
+             are too coarse: many records leave observation within one bin. {remedy}"
+        )
+    })
 }
 
 fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) -> Vec<String> {
@@ -193,26 +211,13 @@ fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) ->
                 .to_owned(),
         );
     }
-    if fit.has_coarse_times && !fit.strata.is_empty() {
-        let remedy = if outcome.context.is_exact {
-            "Use fewer strata or terms."
-        } else {
-            "The intervals were widened by an estimate of that bias. Use a larger epsilon, or remove terms that follow \
-             the time scale closely, such as the age at entry where age is the time."
-        };
-        warnings.push(format!(
-            "The hazard ratios may be biased, because the rows at risk change much within a bin of time. {remedy}"
-        ));
-    } else if fit.has_coarse_times {
-        let remedy = if outcome.context.methods.has_adaptive_time_bins() {
-            "Unless these times are tied, use a larger epsilon, or bounds of the time column that are closer to its values."
-        } else {
-            "Repeat the fit, because the bins now follow the events."
-        };
-        warnings.push(format!(
-            "The hazard ratios may be biased by more than their intervals allow for, because the bins of follow-up time \
-             are too coarse: many records leave observation within one bin. {remedy}"
-        ));
+    if fit.has_coarse_times && !fit.strata.is_empty() && !outcome.context.is_exact {
+        warnings.push(
+            "The hazard ratios may be biased, because the rows at risk change much within a bin of time. The intervals were \
+             widened by an estimate of that bias. Use a larger epsilon, or remove terms that follow the time scale closely, \
+             such as the age at entry where age is the time."
+                .to_owned(),
+        );
     } else if family == Family::Cox
         && !outcome.context.is_exact
         && !outcome.context.methods.has_adaptive_time_bins()

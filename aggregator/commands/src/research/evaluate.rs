@@ -37,7 +37,7 @@ const NAME_DIGITS: usize = 12;
 /// The time for which the command waits by default, which is longer than any job takes.
 const DEFAULT_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The warning for a comparison between whose jobs an agency has stated another version.
+/// The doubt about a comparison between whose jobs an agency has stated another version.
 const DIFFERENT_TABLES: &str = "the models were scored on different versions of the agencies' tables, so their results are \
     not comparable: --again scores all of them on the current tables";
 
@@ -192,7 +192,7 @@ impl Evaluate {
             times.push(status.submitted_at);
         }
         if tables.len() > 1 {
-            evaluation.warnings.push(DIFFERENT_TABLES.to_owned());
+            evaluation.doubts.push(DIFFERENT_TABLES.to_owned());
         } else if !were_submitted_together(&times, new_jobs) {
             evaluation.warnings.push(DIFFERENT_TIMES.to_owned());
         }

@@ -104,6 +104,7 @@ impl JobStatus {
             Some(PauseReason::Dropouts) => Cause::Dropouts,
             Some(PauseReason::RecordCount) => Cause::RecordCount,
             Some(PauseReason::CutAnswers) => Cause::CutAnswers,
+            Some(PauseReason::MisreadRows) => Cause::MisreadRows,
             _ => Cause::Held,
         };
         let mut causes = self.deferral_causes();
@@ -147,6 +148,7 @@ impl JobStatus {
                 | PauseReason::EmptyRounds
                 | PauseReason::Dropouts
                 | PauseReason::RecordCount
+                | PauseReason::MisreadRows
                 | PauseReason::CutAnswers,
             ) => {
                 return Vec::new();

@@ -38,6 +38,7 @@ pub fn state_without_parameters(
         row_counts: None,
         centring_sums: None,
         recounts: None,
+        label_watches: None,
         compared: std::sync::Arc::default(),
     }
 }
@@ -77,7 +78,7 @@ pub async fn load_row_counts(
             store.state(job).await?.and_then(|found| plan.read_state(&found.bytes).ok());
         if let Some(certified) = certified {
             state.row_counts = state.row_counts.take().or(certified.row_counts);
-            state.recounts = certified.recounts;
+            (state.recounts, state.label_watches) = (certified.recounts, certified.label_watches);
             if plan.grows_trees() {
                 state.parameters = certified.parameters;
             }

@@ -218,6 +218,7 @@ fn wait_event(
                 | PauseReason::EmptyRounds
                 | PauseReason::Dropouts
                 | PauseReason::RecordCount
+                | PauseReason::MisreadRows
                 | PauseReason::CutAnswers
                 | PauseReason::Held,
             )

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use tributary_analysis_client::doubt_question;
 use tributary_catalogue::{Codebook, ColumnCard, DatasetCard};
 use tributary_drafting::columns::Columns;
 use tributary_job::JobSpec;
+use tributary_value::time_unit::seconds_in;
 
 use crate::catalogue::Entry;
 use crate::catalogue::job_cards::cards_of_job;
@@ -21,9 +23,15 @@ pub fn card_warnings(spec: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
     warnings
 }
 
-/// Returns a warning for each queried column whose cells an agency's card now reads differently than its `earlier` card
+/// Returns the reasons for which the result of a query would be wrong, as far as its agencies' cards show them.
+pub fn card_doubts(spec: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
+    let columns = merge_cards(&cards_of_job(spec, catalogue));
+    spec.query.iter().flat_map(|query| doubt_question(query, &columns)).collect()
+}
+
+/// Returns a doubt for each queried column whose cells an agency's card now reads differently than its `earlier` card
 /// did. A stored answer is then out of date.
-pub(super) fn changed_reading_warnings(
+pub(super) fn changed_reading_doubts(
     spec: &JobSpec,
     earlier: &[DatasetCard],
     catalogue: &[Entry],
@@ -42,11 +50,18 @@ pub(super) fn changed_reading_warnings(
         let rules = |codebook: &Codebook| {
             codebook.column(column).map(|(_, card)| reading_rules(card)).unwrap_or_default()
         };
-        let changed = pairs.iter().filter(|(_, then, now)| rules(then) != rules(now));
+        let unit = |codebook: &Codebook| {
+            let unit = &codebook.column(column)?.1.number.as_ref()?.unit;
+            seconds_in(unit)
+        };
+        let changed = pairs.iter().filter(|(_, then, now)| {
+            rules(then) != rules(now)
+                || unit(then).zip(unit(now)).is_some_and(|(old, new)| old != new)
+        });
         let agencies: Vec<&str> = changed.map(|(agency, ..)| agency.as_str()).collect();
         (!agencies.is_empty()).then(|| {
             format!(
-                "The missing markers or codes of {column} have changed on the card of {} since this answer was computed. \
+                "The missing markers, codes or unit of {column} have changed on the card of {} since this answer was computed. \
                  Ask again with --again for an answer by the new rules",
                 agencies.join(", ")
             )
@@ -70,11 +85,16 @@ fn reading_rules(card: &ColumnCard) -> BTreeMap<String, Option<String>> {
 /// Merges the columns of these cards. Their person column counts only if most agencies' budgets protect persons, because
 /// the other agencies refuse a query by person.
 pub(super) fn merge_cards(cards: &[(&Entry, &DatasetCard)]) -> Columns {
-    let by_person = cards.iter().filter(|(_, card)| card.facts.unit == "person").count();
+    merge(&Vec::from_iter(cards.iter().map(|(_, card)| *card)))
+}
+
+/// Like [`merge_cards`], for cards without their entries in the catalogue.
+pub(super) fn merge(cards: &[&DatasetCard]) -> Columns {
+    let by_person = cards.iter().filter(|card| card.facts.unit == "person").count();
     let codebook = |card: &DatasetCard| Codebook {
         person: card.person.clone().filter(|_| 2 * by_person > cards.len()),
         ..card.codebook()
     };
-    let codebooks: Vec<Codebook> = cards.iter().map(|(_, card)| codebook(card)).collect();
-    Columns::merge(cards.iter().map(|(entry, _)| entry.report.agency.as_str()).zip(&codebooks))
+    let codebooks: Vec<Codebook> = cards.iter().map(|card| codebook(card)).collect();
+    Columns::merge(cards.iter().map(|card| card.facts.agency.as_str()).zip(&codebooks))
 }

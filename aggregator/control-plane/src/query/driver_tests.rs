@@ -1,7 +1,7 @@
 //! Tests, on a real store, of the query steps that the command and the portal share.
 
+use tributary_analysis_client::SqlQuery;
 use tributary_job::JobSpec;
-use tributary_sql::ParsedQuery;
 use tributary_store::{Commit, JobState, Store};
 
 use super::driver::{self, JobSource, NextStep, QueryBackend, QueryRequest, Reuse};
@@ -48,7 +48,7 @@ async fn setup() -> (tempfile::TempDir, Store, Backend, PreparedQuery) {
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let mut backend = Backend(View::unrestricted(&store));
     let request = QueryRequest {
-        query: &ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap(),
+        query: &SqlQuery::parse("SELECT AVG(delay) FROM flights", &[]).unwrap(),
         noise: Noise::Multiplier(DEFAULT_NOISE),
         person: None,
         study: None,
@@ -92,7 +92,7 @@ async fn job_with_the_same_name_but_another_spec_is_not_reused() {
 
 async fn prepare(backend: &mut Backend, only: &str, entries: &[Entry]) -> PreparedQuery {
     let request = QueryRequest {
-        query: &ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap(),
+        query: &SqlQuery::parse("SELECT AVG(delay) FROM flights", &[]).unwrap(),
         noise: Noise::Multiplier(DEFAULT_NOISE),
         person: None,
         study: None,

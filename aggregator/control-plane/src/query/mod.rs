@@ -22,7 +22,7 @@ mod verified_answer;
 mod wait_outcome;
 mod waiting;
 
-pub use columns::card_warnings;
+pub use columns::{card_doubts, card_warnings};
 pub use coverage::Coverage;
 pub use earlier_query::{EarlierQuery, find_earlier_query, is_manifest_of};
 pub use example::example;

@@ -188,9 +188,8 @@ impl PreparedQuery {
             }
             bail!(shortage_error(&dataset, &group, &left_out));
         }
-        let person_of_cards = PrivacyUnit::person_of_cards(cards.iter().map(|(_, card)| *card))
-            .filter(|_| person.is_none());
-        let person = person.or(person_of_cards.clone());
+        let person =
+            person.or_else(|| PrivacyUnit::person_of_cards(cards.iter().map(|(_, card)| *card)));
         let privacy_unit = PrivacyUnit::from_cards(&dataset, &cards, person.is_some())?;
         cards.retain(|(entry, card)| {
             let has_same_unit = card.facts.unit == privacy_unit.unit();
@@ -235,13 +234,7 @@ impl PreparedQuery {
             Noise::CountAccuracy(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
         };
         let options = Options { noise_multiplier, person, ..Options::default() };
-        let (query, mut remarks) = subject.compile(&columns, &cards, &options)?;
-        remarks.extend(person_of_cards.map(|Person { column, .. }| {
-            format!(
-                "these agencies protect persons, so the query uses one row of each person (by {column}); \
-                 `--records-per-person N` uses up to N rows"
-            )
-        }));
+        let (query, remarks) = subject.compile(&columns, &cards, &options)?;
         let mut agencies = Vec::new();
         for (entry, _) in cards {
             let agency = entry.report.agency.as_str();
@@ -404,14 +397,14 @@ impl PrivacyUnit {
         Ok(if has_person_column { Self::Persons } else { Self::Rows })
     }
 
-    /// Returns the person column that most cards name, with one row for each person, if most cards protect persons.
+    /// Returns the person column that most cards name, with no limit on rows yet, if most cards protect persons.
     fn person_of_cards<'a>(cards: impl Iterator<Item = &'a DatasetCard> + Clone) -> Option<Person> {
         let protecting = cards.clone().filter(|card| card.facts.unit == Self::Persons.unit());
         let columns: Vec<&String> = protecting.filter_map(|card| card.person.as_ref()).collect();
         let count = |column: &&&String| columns.iter().filter(|other| other == column).count();
         let column =
             columns.iter().max_by_key(count).filter(|_| Self::are_mostly_persons(cards))?;
-        Some(Person { column: (*column).clone(), records: 1 })
+        Some(Person::new((*column).clone(), None))
     }
 
     /// Returns whether more of these cards have the person than the record as their privacy unit.

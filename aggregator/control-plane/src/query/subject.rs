@@ -4,7 +4,7 @@ use tributary_analysis_client::{AnalysisQuery, Schema, SqlQuery};
 use tributary_catalogue::DatasetCard;
 use tributary_drafting::columns::Columns;
 use tributary_job::query::QuerySpec;
-use tributary_sql::{Options, ParsedQuery};
+use tributary_sql::Options;
 
 use super::columns::merge_cards;
 use super::prepared::unknown_table_error;
@@ -28,25 +28,6 @@ pub trait Subject: Sync {
         cards: &[(&Entry, &DatasetCard)],
         options: &Options,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)>;
-}
-
-impl Subject for ParsedQuery {
-    fn table(&self) -> &str {
-        Self::table(self)
-    }
-
-    fn columns(&self) -> Vec<String> {
-        Self::columns(self)
-    }
-
-    fn compile(
-        &self,
-        columns: &Columns,
-        _: &[(&Entry, &DatasetCard)],
-        options: &Options,
-    ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        Ok(self.compile_with_remarks(&columns.sql_schema(), options)?)
-    }
 }
 
 impl Subject for SqlQuery {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use tributary_analysis_client::SqlQuery;
 use tributary_catalogue::{DatasetCard, RegistrationFacts};
 use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_job::query::{Column, Key, Person};
 use tributary_job::spec::LabelValues;
 use tributary_job::{JobSpec, Manifest};
-use tributary_sql::ParsedQuery;
 use tributary_store::JobState;
 use tributary_wire::control::CatalogueEntry;
 
@@ -63,7 +63,7 @@ fn prepare(sql: &str, entries: &[Entry]) -> anyhow::Result<PreparedQuery> {
     PreparedQuery::new(
         None,
         None,
-        &ParsedQuery::parse(sql).unwrap(),
+        &SqlQuery::parse(sql, &[]).unwrap(),
         entries,
         None,
         Noise::Multiplier(20.0),
@@ -72,6 +72,19 @@ fn prepare(sql: &str, entries: &[Entry]) -> anyhow::Result<PreparedQuery> {
 
 fn job_for_connected(prepared: &PreparedQuery) -> JobSpec {
     prepared.job(&prepared.connected_agencies()).unwrap()
+}
+
+#[test]
+fn only_a_count_of_persons_does_without_a_limit_on_their_rows() {
+    let card = |agency| {
+        let limit = if agency == "e" { "" } else { "max_records_per_person = 3" };
+        entry(agency, Some(&format!("person = \"who\"\n{limit}\n{DELAY}")), "person")
+    };
+    let entries = ["a", "b", "c", "d", "e"].map(card);
+    let refusal = prepare("SELECT COUNT(*) FROM flights", &entries).unwrap_err().to_string();
+    assert!(refusal.contains("--records-per-person"), "{refusal}");
+    let persons = prepare("SELECT COUNT(DISTINCT who) FROM flights", &entries).unwrap();
+    assert_eq!(persons.query.person.unwrap().records, 1);
 }
 
 const BY_PORT: &str = "SELECT port, COUNT(*), AVG(delay) FROM Flights GROUP BY port";
@@ -125,7 +138,7 @@ fn stored_answer_is_out_of_date_if_a_card_reads_a_queried_column_differently() {
     let now = five_agencies(&format!("{delay}missing = [\"-9\"]\n{PORT}"));
     let warnings = |sql: &str, catalogue| {
         let job = job_for_connected(&prepare(sql, &entries).unwrap());
-        columns::changed_reading_warnings(&job, &earlier, catalogue).concat()
+        columns::changed_reading_doubts(&job, &earlier, catalogue).concat()
     };
     let message = warnings("SELECT AVG(delay) FROM flights", &now);
     assert!(
@@ -138,7 +151,7 @@ fn stored_answer_is_out_of_date_if_a_card_reads_a_queried_column_differently() {
 
 #[test]
 fn a_count_of_persons_is_recognised_after_its_manifest_has_derived_the_weights() {
-    let columns = format!("person = \"who\"\n{DELAY}");
+    let columns = format!("person = \"who\"\nmax_records_per_person = 1\n{DELAY}");
     let entries = ["a", "b", "c", "d", "e"].map(|agency| entry(agency, Some(&columns), "person"));
     let job = |sql| job_for_connected(&prepare(sql, &entries).unwrap());
     let submitted = job("SELECT COUNT(DISTINCT who) FROM flights");
@@ -337,17 +350,16 @@ fn ineligible_agencies_are_omitted_with_reasons() {
 
 #[test]
 fn a_query_takes_the_person_column_that_most_cards_name() {
-    let card = |column: &str| format!("person = \"{column}\"\n{DELAY}");
+    let card = |column: &str| format!("person = \"{column}\"\nmax_records_per_person = 7\n{DELAY}");
     let agencies = [("a", "who"), ("b", "who"), ("c", "who"), ("d", "id")];
-    let parsed = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
+    let parsed = SqlQuery::parse("SELECT AVG(delay) FROM flights", &[]).unwrap();
     let prepare = |unit| {
         let entries = agencies.map(|(agency, column)| entry(agency, Some(&card(column)), unit));
         assert!(!protects_persons("flights", &entries));
         PreparedQuery::new(None, None, &parsed, &entries, None, Noise::Multiplier(20.0)).unwrap()
     };
     let prepared = prepare("person");
-    assert_eq!(prepared.query.person, Some(Person { column: "who".into(), records: 1 }));
-    assert!(prepared.remarks.concat().contains("one row of each person"));
+    assert_eq!(prepared.query.person, Some(Person { column: "who".into(), records: 7 }));
     let left_out = Vec::from_iter(prepared.left_out.iter().map(ToString::to_string));
     assert_eq!(left_out, ["d: it identifies persons by the column id, but this query by who"]);
     assert_eq!(prepare("record").query.person, None);
@@ -357,7 +369,7 @@ fn a_query_takes_the_person_column_that_most_cards_name() {
 fn person_level_cards_require_a_person_column() {
     let entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(DELAY), "person")).into();
-    let parsed = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
+    let parsed = SqlQuery::parse("SELECT AVG(delay) FROM flights", &[]).unwrap();
     let build =
         |person| PreparedQuery::new(None, None, &parsed, &entries, person, Noise::Multiplier(20.0));
     let error = build(None).unwrap_err().to_string();
@@ -372,7 +384,7 @@ fn person_level_cards_require_a_person_column() {
 #[test]
 fn noise_multiplier_is_derived_from_the_target_accuracy() {
     let entries = five_agencies(DELAY);
-    let parsed = ParsedQuery::parse("SELECT COUNT(*), AVG(delay) FROM flights").unwrap();
+    let parsed = SqlQuery::parse("SELECT COUNT(*), AVG(delay) FROM flights", &[]).unwrap();
     let half_width_and_multiplier = |noise| {
         let prepared = PreparedQuery::new(None, None, &parsed, &entries, None, noise).unwrap();
         let forecast = prepared.forecast(&prepared.connected_agencies()).unwrap();
@@ -458,7 +470,7 @@ fn earlier_query_is_found_even_after_refusals() {
 #[test]
 fn study_query_goes_only_to_approving_agencies() {
     let (sql, entries) = ("SELECT COUNT(*) FROM flights", five_agencies(DELAY));
-    let parsed = ParsedQuery::parse(sql).unwrap();
+    let parsed = SqlQuery::parse(sql, &[]).unwrap();
     let prepare_under_study = |study: &StudyStatus| {
         PreparedQuery::new(None, Some(study), &parsed, &entries, None, Noise::Multiplier(20.0))
     };

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use tributary_analysis_client::Outcome;
+use tributary_analysis_client::{Outcome, Report, doubt_question};
 use tributary_catalogue::DatasetCard;
 use tributary_drafting::columns::Columns;
 use tributary_evidence::RunDir;
@@ -16,9 +16,10 @@ use tributary_job::query::Answer;
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;
 
-use super::columns::changed_reading_warnings;
+use super::columns::{changed_reading_doubts, merge, merge_cards};
 use super::{Coverage, card_warnings, is_manifest_of};
 use crate::catalogue::Entry;
+use crate::catalogue::job_cards::cards_of_job;
 use crate::models::transfer::file_receiver::FileReceiver;
 use crate::planning::selection::OmittedAgency;
 
@@ -36,7 +37,7 @@ pub struct VerifiedAnswer {
 /// The published result of a query or analysis.
 pub enum AnswerContent {
     /// The answer to an SQL query.
-    Table(Answer),
+    Table(Box<Answer>),
     /// The sums of a statistical analysis.
     Analysis(Box<Outcome>),
 }
@@ -63,10 +64,10 @@ impl VerifiedAnswer {
         );
         let content = match Outcome::from_job(&replay.job, &replay.state) {
             Some(outcome) => Some(AnswerContent::Analysis(Box::new(outcome))),
-            None => replay.answer(&run)?.map(AnswerContent::Table),
+            None => replay.answer(&run)?.map(|answer| AnswerContent::Table(Box::new(answer))),
         };
         let content = content.with_context(|| format!("{job} has no answer"))?;
-        // The cards serve only for warnings, so the answer does not depend on them.
+        // The figures do not depend on the cards, which serve for warnings and doubts.
         let sources = tributary_evidence::sources(&run, &replay).unwrap_or_default();
         let cards = sources
             .iter()
@@ -78,26 +79,46 @@ impl VerifiedAnswer {
     /// cells differently than they did for this answer.
     pub fn warnings(&self, catalogue: &[Entry]) -> Vec<String> {
         let mut warnings = card_warnings(self.spec(), catalogue);
-        warnings.extend(changed_reading_warnings(self.spec(), &self.cards, catalogue));
+        warnings.extend(changed_reading_doubts(self.spec(), &self.cards, catalogue));
         if let AnswerContent::Table(answer) = &self.content {
             warnings.extend(answer.warnings());
         }
         warnings
     }
 
-    /// Returns the warning about an analysis' default event, for a reader who did not type its formula. The cards in
-    /// the evidence decide, because a card may have named the event since.
+    /// Returns the reasons for which the answer to an SQL query is withheld. Those of an analysis are in [`Self::judge`].
+    pub fn doubt_answer(&self, answer: &Answer, catalogue: &[Entry]) -> Vec<String> {
+        let (spec, columns) = (self.spec(), self.columns(catalogue));
+        let mut doubts = changed_reading_doubts(spec, &self.cards, catalogue);
+        if let Some(query) = &spec.query {
+            doubts.extend(doubt_question(query, &columns));
+            doubts.extend(answer.doubts(query, columns.rows_per_person));
+        }
+        doubts
+    }
+
+    /// Completes the report of this job's analysis with its derived variables, and with the reasons for which it is withheld.
+    pub fn judge(&self, mut report: Report, outcome: &Outcome, catalogue: &[Entry]) -> Report {
+        let spec = self.spec();
+        report.doubts.extend(changed_reading_doubts(spec, &self.cards, catalogue));
+        let Some(query) = &spec.query else { return report };
+        report.with_derived(query).judged(query, outcome, &self.columns(catalogue))
+    }
+
+    /// Returns the columns as the cards in the evidence describe them, because a card that was corrected since does not correct
+    /// the answer. The catalogue serves if the evidence has no cards.
+    fn columns(&self, catalogue: &[Entry]) -> Columns {
+        if self.cards.is_empty() {
+            merge_cards(&cards_of_job(self.spec(), catalogue))
+        } else {
+            merge(&Vec::from_iter(&self.cards))
+        }
+    }
+
+    /// Returns the warning about an analysis' default event, for a reader who did not type its formula.
     pub fn default_event_warning(&self, catalogue: &[Entry]) -> Option<String> {
         let AnswerContent::Analysis(outcome) = &self.content else { return None };
-        let spec = self.spec();
-        let current = catalogue.iter().filter_map(|entry| entry.card.as_ref()).filter(|card| {
-            card.facts.dataset == spec.dataset && spec.agencies.contains(&card.facts.agency)
-        });
-        let cards = self.cards.iter().chain(current.filter(|_| self.cards.is_empty()));
-        let codebooks: Vec<_> =
-            cards.map(|card| (card.facts.agency.as_str(), card.codebook())).collect();
-        let codebooks = codebooks.iter().map(|(agency, codebook)| (*agency, codebook));
-        outcome.default_event_warning(&Columns::merge(codebooks))
+        outcome.default_event_warning(&self.columns(catalogue))
     }
 
     /// Like [`Self::read`], for evidence that arrives as a stream. The files are saved in a temporary folder for

@@ -1,5 +1,5 @@
 //! Holds a job whose certified state shows a collapse of the usable records, unless a user has accepted that loss, or
-//! that most answers are cut.
+//! that most answers are cut or many rows are misread.
 //!
 //! The decision reads only the noisy total over all agencies. It must not depend on what any one node reports.
 
@@ -18,12 +18,22 @@ impl Coordinator {
         }
     }
 
-    /// Holds the job if the round that was just certified shows that most answers are cut. A job counts them only once, so
-    /// resuming it accepts that. A simulation has warned of them already, and goes on.
-    pub(super) fn hold_if_answers_are_cut(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let why = self.job.plan().describe_cut_answers(self.job.spec(), self.state.outline());
-        if let Some(why) = why.filter(|_| self.hold.is_patient) {
-            self.hold_until_resumed(now, HoldCause::CutAnswers, why, effects);
+    /// Holds the job if the round that was just certified shows that many rows are misread, that a target has lost its labels, or that
+    /// most answers are cut. A job finds each of these only once, so resuming it accepts that.
+    /// A simulation has judged its tables already, and goes on.
+    pub(super) fn hold_if_rows_do_not_fit(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let (plan, spec, state) = (self.job.plan(), self.job.spec(), self.state.outline());
+        let lost_labels = state
+            .describe_lost_labels(spec, state.completed)
+            .filter(|_| plan.next(state).is_some());
+        let misread = plan
+            .describe_misread_rows(spec, state)
+            .or(lost_labels)
+            .map(|why| (HoldCause::MisreadRows, why));
+        let found = misread
+            .or_else(|| Some((HoldCause::CutAnswers, plan.describe_cut_answers(spec, state)?)));
+        if let Some((cause, why)) = found.filter(|_| self.hold.is_patient) {
+            self.hold_until_resumed(now, cause, why, effects);
         }
     }
 

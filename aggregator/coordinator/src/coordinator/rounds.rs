@@ -367,7 +367,7 @@ impl Coordinator {
         (self.next_attempt, self.retries, self.hold.since) = (0, Retries::default(), None);
         self.hold_if_weight_drops_out(now, (attempt.kind, &attempt.cohort), &survivors, effects);
         self.hold_if_records_are_lost(now, effects);
-        self.hold_if_answers_are_cut(now, effects);
+        self.hold_if_rows_do_not_fit(now, effects);
         self.recovery.is_current = true;
         self.survivors_last = entry.survivors.clone();
         for node in survivors.iter().filter(|n| !attempt.dropped.contains(*n)) {

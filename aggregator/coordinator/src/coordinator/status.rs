@@ -160,6 +160,7 @@ impl Coordinator {
             PauseReason::EmptyRounds
             | PauseReason::Dropouts
             | PauseReason::RecordCount
+            | PauseReason::MisreadRows
             | PauseReason::CutAnswers => {
                 self.hold.own.as_ref().map(|(_, why)| why.clone()).unwrap_or_default()
             }

@@ -6,6 +6,7 @@ use tributary_job::analyses::Analysis;
 use tributary_job::analyses::subgroups::Subgroups;
 use tributary_job::query::QuerySpec;
 use tributary_value::terminal::printable;
+use tributary_value::time_unit::seconds_in;
 
 use super::Columns;
 use super::column_type::{ColumnType, list_numbers, list_values};
@@ -38,6 +39,8 @@ pub enum Subject {
     Type,
     /// The listed values.
     Values,
+    /// The listed values, where those of one agency are codes or abbreviations of another's.
+    Spellings,
     /// The value for which a code stands.
     Codes,
     /// The number for which a text such as `90+` stands.
@@ -93,6 +96,23 @@ impl Columns {
         disagreements.filter(affects_answer).map(|disagreement| disagreement.text).collect()
     }
 
+    /// Returns those of [`Self::warnings`] that make the result wrong: units that differ, and other spellings of a column whose
+    /// values the result does not show side by side.
+    #[must_use]
+    pub fn doubts(&self, query: &QuerySpec) -> Vec<String> {
+        let is_shown = |name: &str| match &query.analysis {
+            _ if query.tests_column(name) => false,
+            None => query.groups.iter().any(|key| key.column() == name),
+            Some(Analysis::Summary(_) | Analysis::Marginals(_)) => true,
+            Some(_) => false,
+        };
+        let is_doubt = |Disagreement { column, subject, .. }: &Disagreement| {
+            *subject == Subject::Unit || (*subject == Subject::Spellings && !is_shown(column))
+        };
+        let disagreements = self.disagreements(query.sources()).into_iter();
+        disagreements.filter(is_doubt).map(|disagreement| disagreement.text).collect()
+    }
+
     fn compare_persons(&self) -> Option<Disagreement> {
         let column = self.persons.values().next().filter(|_| self.person().is_none())?;
         let variants = self.persons.iter().map(|(agency, name)| (agency.as_str(), name.clone()));
@@ -118,7 +138,10 @@ fn compare_cards(column: &MergedColumn) -> Vec<Disagreement> {
     let reference = if values.is_none() { compare_references(column, &lists) } else { None };
     let texts = [
         (Subject::Type, compare_types(column)),
-        (Subject::Values, values),
+        (
+            if are_codes_of_each_other(&lists) { Subject::Spellings } else { Subject::Values },
+            values,
+        ),
         (Subject::Codes, compare_codes(column, &levels)),
         (Subject::CodedNumbers, compare_coded_numbers(column)),
         (Subject::Event, compare_events(column, &levels)),
@@ -211,8 +234,7 @@ fn compare_values(column: &MergedColumn, lists: &[ListedLevels<'_>]) -> Option<S
 /// from agency to agency, as regions do.
 fn suggest_other_spellings(column: &MergedColumn, sets: &[BTreeSet<&str>]) -> bool {
     if column.majority == ColumnType::Numbers {
-        let has = |pair: [&str; 2]| sets.iter().any(|set| set.iter().copied().eq(pair));
-        return has(["0", "1"]) && has(["1", "2"]) && sets.iter().all(|set| set.len() <= 2);
+        return are_shifted_pairs(sets);
     }
     // Lists that overlap and all differ are samples of many rare values.
     let are_samples = sets.len() > 2 && sets.iter().collect::<BTreeSet<_>>().len() == sets.len();
@@ -222,13 +244,6 @@ fn suggest_other_spellings(column: &MergedColumn, sets: &[BTreeSet<&str>]) -> bo
     };
     // A code or an abbreviation is recognisable. Among three or more agencies, other words count only if two of them
     // agree, or if all lists are equally long.
-    let is_numeric = |set: &BTreeSet<&str>| set.iter().all(|value| value.parse::<f64>().is_ok());
-    let abbreviates = |a: &BTreeSet<&str>, b: &BTreeSet<&str>| {
-        let begins =
-            |short: &str, long: &str| long.to_lowercase().starts_with(&short.to_lowercase());
-        (is_numeric(a) && !is_numeric(b))
-            || a.iter().all(|short| b.iter().any(|long| begins(short, long)))
-    };
     let agree =
         |a: &BTreeSet<&str>, b: &BTreeSet<&str>| a.intersection(b).count() > 1 && !differ(a, b);
     let is_common = |a: &BTreeSet<&str>| sets.iter().filter(|&b| agree(a, b)).count() > 1;
@@ -262,6 +277,28 @@ fn suggest_other_spellings(column: &MergedColumn, sets: &[BTreeSet<&str>]) -> bo
     short().any(|a| {
         renames_one(a) || short().any(|b| differ(a, b) && are_spellings(a, b) && !coexist(a, b))
     })
+}
+
+/// Whether some agencies write 0 and 1, and the others 1 and 2.
+fn are_shifted_pairs(sets: &[BTreeSet<&str>]) -> bool {
+    let has = |pair: [&str; 2]| sets.iter().any(|set| set.iter().copied().eq(pair));
+    has(["0", "1"]) && has(["1", "2"]) && sets.iter().all(|set| set.len() <= 2)
+}
+
+/// Whether `short` has numbers where `long` has words, or only beginnings of its words.
+fn abbreviates(short: &BTreeSet<&str>, long: &BTreeSet<&str>) -> bool {
+    let is_numeric = |set: &BTreeSet<&str>| set.iter().all(|value| value.parse::<f64>().is_ok());
+    let begins = |start: &str, word: &str| word.to_lowercase().starts_with(&start.to_lowercase());
+    (is_numeric(short) && !is_numeric(long))
+        || short.iter().all(|start| long.iter().any(|word| begins(start, word)))
+}
+
+/// Whether two agencies share no value, and one has codes or abbreviations of the other's few values.
+fn are_codes_of_each_other(lists: &[ListedLevels<'_>]) -> bool {
+    let sets: Vec<BTreeSet<&str>> =
+        lists.iter().map(|list| list.levels.iter().map(String::as_str).collect()).collect();
+    let few = || sets.iter().filter(|set| set.len() <= MAX_COMPARED_PROPOSED_VALUES);
+    are_shifted_pairs(&sets) || few().any(|a| few().any(|b| a.is_disjoint(b) && abbreviates(a, b)))
 }
 
 fn compare_types(column: &MergedColumn) -> Option<String> {
@@ -340,10 +377,15 @@ fn compare_references(column: &MergedColumn, lists: &[ListedLevels<'_>]) -> Opti
 }
 
 fn compare_units(column: &MergedColumn) -> Option<String> {
-    let units = column.fitting().filter_map(|own| {
+    let fitting = Vec::from_iter(column.fitting());
+    let units = fitting.iter().filter_map(|own| {
         let unit = own.card.number.as_ref()?.unit.trim();
         (!unit.is_empty()).then(|| (own.agency.as_str(), unit.to_owned()))
     });
+    let meaning = |(_, unit): (&str, String)| seconds_in(&unit).ok_or_else(|| unit.to_lowercase());
+    if units.clone().map(meaning).collect::<BTreeSet<_>>().len() < 2 {
+        return None;
+    }
     Some(format!(
         "{} has inconsistent units: according to the agencies' cards it is {}. The answer uses the numbers \
          unconverted. An agency can convert to the others' unit with a column mapping; each agency's dataset card \

@@ -28,6 +28,8 @@ pub struct Columns {
     merged: Vec<MergedColumn>,
     /// The person column of each agency whose codebook names one.
     persons: BTreeMap<String, String>,
+    /// The most rows that one person has, if every codebook with a person column says so.
+    pub rows_per_person: Option<u32>,
 }
 
 impl Columns {
@@ -42,7 +44,11 @@ impl Columns {
         let persons = codebooks.iter().filter_map(|(agency, codebook)| {
             Some(((*agency).to_owned(), codebook.person.clone()?))
         });
-        Self { merged: merged.collect(), persons: persons.collect() }
+        let with_persons = codebooks.iter().filter(|(_, codebook)| codebook.person.is_some());
+        let limits: Option<Vec<u32>> =
+            with_persons.map(|(_, codebook)| codebook.max_records_per_person).collect();
+        let rows_per_person = limits.and_then(|limits| limits.into_iter().max());
+        Self { merged: merged.collect(), persons: persons.collect(), rows_per_person }
     }
 
     /// Adds a column with one description for all agencies, which was read from their rows.
@@ -110,7 +116,12 @@ impl Columns {
         let columns =
             self.visible().map(|column| (column.name().to_owned(), column.card().clone()));
         let person = self.person().map(str::to_owned);
-        Codebook { person, columns: columns.collect(), ..Codebook::default() }
+        Codebook {
+            person,
+            max_records_per_person: self.rows_per_person,
+            columns: columns.collect(),
+            ..Codebook::default()
+        }
     }
 
     /// Returns the schema against which SQL is compiled.

@@ -128,7 +128,9 @@ fn each_kind_of_disagreement_is_found() {
     let bounds = |min: u8| format!("number = {{ min = {min}, max = {} }}", min + 1);
     for (first, second, expected) in [
         (category("p q"), category("p q r"), &[Subject::Values][..]),
-        (bounds(0), bounds(1), &[Subject::Values]),
+        (bounds(0), bounds(1), &[Subject::Spellings]),
+        (category("f m"), category("female male"), &[Subject::Spellings]),
+        (number("unit = 'd'"), number("unit = 'Days'"), &[]),
         (category("p q"), bounds(0), &[Subject::Type]),
         (coded("['1', '2']"), coded("['2', '1']"), &[Subject::Codes]),
         (event("p"), event("q"), &[Subject::Event]),

@@ -2,15 +2,17 @@
 
 use axum::http::StatusCode;
 use maud::html;
+use tributary_analysis_client::Report;
 use tributary_control_plane::audit::AuditEvent;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::StoredJob;
 use tributary_control_plane::models::export;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
-use tributary_control_plane::query::{Coverage, VerifiedAnswer};
+use tributary_control_plane::query::{AnswerContent, Coverage, VerifiedAnswer};
 use tributary_control_plane::studies;
 use tributary_job::JobSpec;
+use tributary_messages::withheld::{self, Withheld};
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;
 use tributary_store::Store;
@@ -29,6 +31,10 @@ pub struct LoadedAnswer {
     pub warnings: Vec<String>,
     /// The agencies that the answer covers and leaves out.
     pub coverage: Coverage,
+    /// The report of an analysis, or why its sums give none.
+    pub report: Option<anyhow::Result<Report>>,
+    /// Why no figure may be shown, if the result may be wrong.
+    pub withheld: Option<Withheld>,
 }
 
 /// Returns the specification of a query job.
@@ -66,7 +72,20 @@ pub async fn load_answer(
     let mut warnings = verified.warnings(entries);
     warnings.extend(verified.default_event_warning(entries));
     let coverage = verified.coverage(Vec::new(), entries);
-    Ok(LoadedAnswer { verified, cost, warnings, coverage })
+    let (report, doubts) = match &verified.content {
+        AnswerContent::Table(answer) => (None, verified.doubt_answer(answer, entries)),
+        AnswerContent::Analysis(outcome) => {
+            let report = outcome.report().map(|report| verified.judge(report, outcome, entries));
+            let doubts = report.iter().flat_map(|report| report.doubts.clone()).collect();
+            (Some(report), doubts)
+        }
+    };
+    let way_out = format!(
+        "To see it anyway, marked and at no further cost, run `tributary query --job {} --show-withheld`.",
+        verified.job
+    );
+    let withheld = withheld::decide(&doubts, false, &way_out).err();
+    Ok(LoadedAnswer { verified, cost, warnings, coverage, report, withheld })
 }
 
 async fn read(

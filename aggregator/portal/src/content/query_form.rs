@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use tokio::sync::Semaphore;
-use tributary_analysis_client::SqlQuery;
+use tributary_analysis_client::{RowLimitNeeded, SqlQuery};
 use tributary_control_plane::api::caller::required_owner;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
@@ -14,14 +14,16 @@ use tributary_control_plane::query::driver::{
     self, JobSource, NextStep, QueryBackend, QueryError, QueryRequest, Reuse, is_same_query,
 };
 use tributary_control_plane::query::{
-    DEFAULT_NOISE, Noise, PreparedQuery, UnreachableAccuracy, card_warnings, protects_persons,
+    DEFAULT_NOISE, Noise, PreparedQuery, UnreachableAccuracy, card_doubts, card_warnings,
+    person_column, protects_persons,
 };
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission;
 use tributary_control_plane::view::View;
 use tributary_job::period::{Period, PeriodError};
-use tributary_job::query::Person;
+use tributary_job::query::{MAX_RECORDS_PER_PERSON, Person};
 use tributary_job::{JobSpec, Operation};
+use tributary_messages::withheld;
 use tributary_sql::{Forecast, ParsedQuery, Refusal};
 use tributary_store::JobState;
 
@@ -45,6 +47,8 @@ pub struct QueryForm {
     pub noise: String,
     /// The column with the person identifier.
     pub person: String,
+    /// The limit on the rows of a person. If empty, the dataset cards give it.
+    pub records_per_person: String,
     /// The study's hash or a prefix of it, or [`ANY_STUDY`] to select a covering study.
     pub study: String,
     /// The name of the query's project, or the word `none` for no project. If empty, `choose_project` looks for the
@@ -99,6 +103,22 @@ impl QueryForm {
         named.unwrap_or_else(|_| self.dataset.clone())
     }
 
+    /// Returns the person column that the form names, or else the cards.
+    fn person_column(&self, query: &SqlQuery, entries: &[Entry]) -> Option<String> {
+        let named = Some(self.person.trim().to_owned()).filter(|name| !name.is_empty());
+        named.or_else(|| person_column(query.parsed.table(), entries))
+    }
+
+    fn row_limit(&self) -> Result<Option<u32>, FieldError> {
+        let Some(text) = Some(self.records_per_person.trim()).filter(|text| !text.is_empty())
+        else {
+            return Ok(None);
+        };
+        let limit = text.parse().ok().filter(|rows| (1..=MAX_RECORDS_PER_PERSON).contains(rows));
+        let problem = format!("must be a whole number from 1 to {MAX_RECORDS_PER_PERSON}");
+        limit.map(Some).ok_or_else(|| FieldError::new("records_per_person", problem))
+    }
+
     fn noise(&self) -> Result<Noise, FieldError> {
         // Unparsable input becomes NaN, which fails the range check.
         let number = |text: &str| text.parse().unwrap_or(f64::NAN);
@@ -135,9 +155,8 @@ pub fn covering_study<'a>(
         if study.columns.is_empty() {
             return true;
         }
-        let person_column = form.person.trim();
-        let person = (!person_column.is_empty())
-            .then(|| Person { column: person_column.to_owned(), records: 1 });
+        // The limit on a person's rows does not change the columns that a query reads.
+        let person = form.person_column(&query, entries).map(|column| Person::new(column, Some(1)));
         let noise = Noise::Multiplier(DEFAULT_NOISE);
         let prepared = PreparedQuery::new(None, Some(status), &query, entries, person, noise);
         let job = prepared.and_then(|prepared| prepared.job(&prepared.connected_agencies()));
@@ -165,12 +184,21 @@ pub async fn prepare_query(
             person";
         return Err(FieldError::new("person", problem).into());
     }
-    let person = (!column.is_empty()).then(|| Person { column: column.to_owned(), records: 1 });
+    let limit = form.row_limit()?;
+    let is_stated = !column.is_empty() || limit.is_some();
+    let person = form.person_column(&query, entries).filter(|_| is_stated);
+    let person = person.map(|column| Person::new(column, limit));
     let study = Some(form.study.trim()).filter(|hash| !["", ANY_STUDY].contains(hash));
     let project = Some(form.project.trim()).filter(|name| !name.is_empty());
     let agencies = parse_choice(&form.agencies, &form.periods)?;
     let request = QueryRequest { query: &query, noise, person, study, project, agencies };
-    driver::prepare_query(&mut Backend::new(visitor), &request, entries).await
+    let prepared = driver::prepare_query(&mut Backend::new(visitor), &request, entries).await?;
+    if let Ok(spec) = prepared.job(&prepared.connected_agencies()) {
+        let delivery =
+            withheld::decide(&card_doubts(&spec, entries), false, "Nothing was charged.");
+        delivery.map_err(|withheld| FieldError::new("sql", withheld.lines().join(" ")))?;
+    }
+    Ok(prepared)
 }
 
 /// Reads a form's lists of agencies and periods.
@@ -332,6 +360,9 @@ fn query_field_error(error: anyhow::Error) -> FieldError {
         Ok(refusal) => {
             let at = (refusal.line > 0).then_some((refusal.line, refusal.column));
             FieldError { position: at, ..FieldError::new("sql", refusal.to_string()) }
+        }
+        Err(error) if error.is::<RowLimitNeeded>() => {
+            FieldError::new("records_per_person", RowLimitNeeded.problem())
         }
         Err(error) => match error.downcast_ref::<UnreachableAccuracy>() {
             Some(accuracy) => FieldError::new("within", accuracy.problem()),

@@ -6,8 +6,10 @@ use super::*;
 async fn answer_is_charted_and_each_chart_downloads_as_svg() {
     let site = Site::start("").await;
     let sql = "SELECT \"origin / airport\" AS port, COUNT(*) AS \"<n>\" FROM flights GROUP BY 1";
-    let answer_url =
-        format!("/answers/{}", fixture::store_answer_for_sql(&site.store, &site.key, sql).await);
+    let answer_url = format!(
+        "/answers/{}",
+        fixture::store_answer_for_sql(&site.store, &site.key, sql, false).await
+    );
     let eve = site.sign_in("auditor/eve").await;
     let page = site.get(&answer_url, &eve).await;
     let link = format!("href=\"{answer_url}/column-2.svg\">Chart of &lt;n&gt;</a>");

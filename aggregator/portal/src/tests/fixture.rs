@@ -1,6 +1,7 @@
 //! Test fixtures: agencies that offer the dataset `flights`; an answered query; and a study.
 
 use serde_json::json;
+use tributary_analysis_client::SqlQuery;
 use tributary_catalogue::card_digest;
 use tributary_control_plane::query::{Noise, PreparedQuery};
 use tributary_control_plane::view::View;
@@ -11,7 +12,6 @@ use tributary_secagg::messages::{ResultAck, SignedMessage as _};
 use tributary_secagg::{
     Digest, NodeIndex, NodeSet, ResultQc, RoundView, VectorKind, context, vector_root,
 };
-use tributary_sql::ParsedQuery;
 use tributary_store::{CertifiedState, Commit, ConnectedAgency, NewCertificate, Offer, SignedCard};
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
@@ -69,7 +69,7 @@ pub(super) async fn enrol_other_agencies(store: &Store) {
 
 /// Stores an answered query with valid evidence, and returns its job identifier.
 pub(super) async fn store_answered_query(store: &Store, aggregator: &Identity) -> String {
-    store_answer_for_sql(store, aggregator, SQL).await
+    store_answer_for_sql(store, aggregator, SQL, false).await
 }
 
 /// Stores an answered query for `sql`.
@@ -77,8 +77,9 @@ pub(super) async fn store_answer_for_sql(
     store: &Store,
     aggregator: &Identity,
     sql: &str,
+    has_misread_rows: bool,
 ) -> String {
-    let query = ParsedQuery::parse(sql).unwrap();
+    let query = SqlQuery::parse(sql, &[]).unwrap();
     let entries = tributary_control_plane::catalogue::find(
         &View::unrestricted(store),
         &CatalogueSearch::Words(Text::default()),
@@ -104,13 +105,21 @@ pub(super) async fn store_answer_for_sql(
     let manifest =
         Manifest { version, spec, roster, aggregator_key, nonce: id.clone(), start: None };
     let job = Planned::new(manifest).unwrap();
-    store.commit(&id, &certified_commit(&job, &members, aggregator)).await.unwrap();
+    store
+        .commit(&id, &certified_commit(&job, &members, aggregator, has_misread_rows))
+        .await
+        .unwrap();
     id
 }
 
 /// Builds the batch of store changes that completes a one-round job, with a round certificate signed by a quorum of
 /// `members`.
-fn certified_commit(job: &Planned, members: &[Identity], aggregator: &Identity) -> Commit {
+fn certified_commit(
+    job: &Planned,
+    members: &[Identity],
+    aggregator: &Identity,
+    has_misread_rows: bool,
+) -> Commit {
     let (state, operation) = (job.initial_state(), job.plan().operation(0).unwrap());
     let everybody = NodeSet::full(members.len() as u16);
     let view = RoundView {
@@ -129,7 +138,12 @@ fn certified_commit(job: &Planned, members: &[Identity], aggregator: &Identity) 
     };
     let ctx = context(job.roster(), &Digest::ZERO, &view, &everybody);
     // As the sum, use the largest value that one agency can contribute to each lane.
-    let sum = operation.to_lanes(&vec![operation.clamp(); operation.vector_len as usize]);
+    let mut sum = vec![operation.clamp(); operation.vector_len as usize];
+    if !has_misread_rows {
+        let account = job.spec().query.as_ref().unwrap().account_layout().items.len();
+        sum[operation.vector_len as usize + 1 - account..].fill(0);
+    }
+    let sum = operation.to_lanes(&sum);
     let next = job.apply(&state, &operation.from_lanes(&sum), members.len()).unwrap();
     let ack = ResultAck {
         context: ctx,

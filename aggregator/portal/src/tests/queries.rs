@@ -109,6 +109,17 @@ async fn validation_errors_appear_beside_their_fields() {
 }
 
 #[tokio::test]
+async fn a_withheld_answer_has_no_figure_and_no_download() {
+    let site = Site::start("").await;
+    let ada = site.sign_in("researcher/ada").await;
+    let job = fixture::store_answer_for_sql(&site.store, &site.key, COUNT, true).await;
+    let page = site.get(&format!("/answers/{job}"), &ada).await;
+    assert!(page.contains("is withheld") && page.contains("--show-withheld"), "{page}");
+    assert!(!page.contains("<table") && !page.contains("answer.csv"), "{page}");
+    assert_eq!(status(&site.get(&format!("/answers/{job}/answer.csv"), &ada).await), 409);
+}
+
+#[tokio::test]
 async fn every_role_sees_the_answers_to_other_users_queries() {
     let site = Site::start("").await;
     let job = site.store.job(&site.answered_query).await.unwrap().unwrap();

@@ -60,6 +60,8 @@ error_codes! {
     JobCancelled = "job_cancelled",
     /// The job has failed for a reason without a code of its own.
     JobFailed = "job_failed",
+    /// The result may be wrong, so it is not shown.
+    ResultWithheld = "result_withheld",
     /// The model, or one that it builds on, is recalled.
     ModelRecalled = "model_recalled",
     /// The caller's identity is not accepted, or does not permit the request.
@@ -117,6 +119,8 @@ impl ErrorCode {
     fn from_shared_type(error: &(dyn Error + 'static)) -> Option<Self> {
         if let Some(coded) = error.downcast_ref::<CodedError>() {
             Some(coded.code)
+        } else if error.is::<tributary_messages::withheld::Withheld>() {
+            Some(Self::ResultWithheld)
         } else if let Some(transport) = error.downcast_ref::<TransportError>() {
             Self::from_transport(transport)
         } else if let Some(io) = error.downcast_ref::<std::io::Error>() {

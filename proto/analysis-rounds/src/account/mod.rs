@@ -4,6 +4,7 @@
 //! agencies the counts travel with a noisy sum, as an [`AccountLayout`] describes. This module reads no data.
 
 mod counter;
+mod doubts;
 mod finding;
 mod layout;
 mod placeholders;
@@ -14,10 +15,11 @@ mod wording;
 use serde::{Deserialize, Serialize, Serializer};
 
 pub use counter::{OpenRow, RowCounter};
+pub use doubts::Uncertainty;
 pub use finding::{Finding, RowCheck};
 pub use layout::{AccountLayout, Fate, Item, WEIGHT};
 pub use placeholders::rows_of_placeholders;
-pub use wording::{ColumnRole, ListedIn, MissingValues, unchecked_sampling};
+pub use wording::{CAPPED, ColumnRole, ListedIn, MissingValues, unchecked_sampling};
 
 use crate::distributions::normal_p_value;
 

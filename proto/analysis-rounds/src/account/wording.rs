@@ -11,6 +11,11 @@ use crate::distributions::Z_95;
 /// Missing values are common, so they cause a warning only if they remove this share of the rows.
 const MIN_MISSING_SHARE: f64 = 0.05;
 
+/// The cause of [`Change::Capped`], with its remedy.
+pub const CAPPED: &str = "a table has more rows than its agency declared, so its sums were capped. Counts, means and all \
+    other figures may be far off. Ask the agencies to run `tributary node doctor` and to declare more rows, then repeat the \
+    request with --again.";
+
 /// How warnings treat the missing values of several columns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MissingValues {
@@ -353,10 +358,12 @@ impl Change {
             ),
             Self::Unlisted if role == ColumnRole::Target => format!(
                 "{column} has a value that is not listed and was treated as a missing label or, in a list of codes, \
-                 ignored. {}", listed.remedy()
+                 ignored. {}",
+                listed.remedy()
             ),
             Self::Unlisted => format!(
-                "{column} has a value that is not listed and was treated as \"other\". {}", listed.remedy()
+                "{column} has a value that is not listed and was treated as \"other\". {}",
+                listed.remedy()
             ),
             Self::Unparsable => format!(
                 "{column} cannot be parsed and was treated as missing. Correct the cells, or declare their text as \
@@ -399,10 +406,7 @@ impl Change {
                 "a value of {column} has far more rows than the others, and they count as only one person. If the \
                  value stands for \"unknown\", declare it as missing in the dataset card."
             ),
-            Self::Capped => "a table has more rows than its agency declared, so its sums were capped. Counts, means and \
-                all other figures may be far off. Ask the agencies to run `tributary node doctor` and to declare more \
-                rows, then repeat the request."
-                .to_owned(),
+            Self::Capped => CAPPED.to_owned(),
             Self::OutOfBounds => format!(
                 "{column} is outside its bounds. A condition or a derived variable used the original value. If that is a code for \
                  \"unknown\", declare it as missing in the dataset card; otherwise widen the bounds."

@@ -77,9 +77,9 @@ impl Compiler<'_> {
             let is_excluded_end = bound == breaks[index] && opens(index) == (index == last);
             breaks[index].is_finite() && (is_beyond || is_excluded_end)
         };
-        if omits(0, domain.min, domain.min < breaks[0])
-            || omits(last, domain.max, domain.max > breaks[last])
-        {
+        let is_limited = omits(0, domain.min, domain.min < breaks[0])
+            || omits(last, domain.max, domain.max > breaks[last]);
+        if is_limited {
             self.program.notes.push(format!(
                 "cut has no level for a value of {} outside {}{},{}{}, although the bounds allow such values. The row \
                  account counts their rows as invalid or undefined. To keep them, begin the breaks with -Inf and end \
@@ -98,7 +98,13 @@ impl Compiler<'_> {
             .for_each(|(_, end)| *end = end.next_down());
         self.spend(breaks.len())?;
         let interval = self.push(Step::Unary(Unary::Interval(breaks), value.step), Kind::Number)?;
-        self.map_levels(interval.step, labels.iter().cloned().map(Target::Level).collect(), &labels)
+        let levels = self.map_levels(
+            interval.step,
+            labels.iter().cloned().map(Target::Level).collect(),
+            &labels,
+        )?;
+        self.limited_steps.extend(is_limited.then_some(levels.step));
+        Ok(levels)
     }
 
     /// Compiles R's `factor`. A value that `levels` omits is undefined.
@@ -119,7 +125,9 @@ impl Compiler<'_> {
             return Err("factor needs one label for each level".to_owned());
         }
         let rules: Vec<_> = levels.into_iter().zip(labels.into_iter().map(Target::Level)).collect();
-        self.apply_rules(value, &rules, Some(Target::Value(Value::UNDEFINED)))
+        let chosen = self.apply_rules(value, &rules, Some(Target::Value(Value::UNDEFINED)))?;
+        self.limited_steps.push(chosen.step);
+        Ok(chosen)
     }
 
     /// Compiles `recode(x, old = new, ..., .default = other)`. Without a default, the other values are kept.

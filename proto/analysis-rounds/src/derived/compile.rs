@@ -52,6 +52,8 @@ pub(super) struct Compiler<'a> {
     units: Vec<TimeUnit>,
     /// The steps of the timestamps that `as.numeric` has turned into numbers.
     pub numeric_times: Vec<usize>,
+    /// The steps of `cut` and `factor` that leave some possible values without a level.
+    pub limited_steps: Vec<usize>,
     column_type: &'a dyn Fn(&str) -> Result<Type, String>,
     inputs: Vec<Operand>,
     variables: Vec<Operand>,
@@ -62,13 +64,14 @@ pub(super) struct Compiler<'a> {
 
 impl<'a> Compiler<'a> {
     pub fn new(column_type: &'a dyn Fn(&str) -> Result<Type, String>) -> Self {
-        let (program, domains, units, numeric_times, inputs, variables, columns) =
+        let (program, domains, units, numeric_times, limited_steps, inputs, variables, columns) =
             Default::default();
         Self {
             program,
             domains,
             units,
             numeric_times,
+            limited_steps,
             column_type,
             inputs,
             variables,
@@ -100,7 +103,14 @@ impl<'a> Compiler<'a> {
             Kind::Text(_) | Kind::Missing => return Err("the expression is constant".to_owned()),
         };
         let (position, unit) = (result.step, self.units[result.step]);
-        self.program.outputs.push(Output { name: name.to_owned(), position, kind, unit });
+        let has_stated_limits = self.limited_steps.contains(&position);
+        self.program.outputs.push(Output {
+            name: name.to_owned(),
+            position,
+            kind,
+            unit,
+            has_stated_limits,
+        });
         self.variables.push(Operand { name: Some(name.to_owned()), ..result });
         Ok(())
     }

@@ -38,6 +38,8 @@ pub struct Output {
     pub kind: Type,
     /// Its unit, as far as that follows from dates.
     pub unit: TimeUnit,
+    /// Whether its author has left some possible values without a level, by the breaks of `cut` or the levels of `factor`.
+    pub has_stated_limits: bool,
 }
 
 /// A fixed sequence of steps that computes all derived variables of a row.

@@ -14,8 +14,40 @@ const LINE_BREAKS: [char; 3] = ['\n', '\r', '\t'];
 /// How Python and R write a collection without elements, apart from a pair of brackets.
 const EMPTY_COLLECTIONS: [&str; 4] = ["set()", "frozenset()", "character(0)", "integer(0)"];
 
-/// How programs write a missing element without quotes.
-const NULL_ELEMENTS: [&str; 5] = ["null", "NULL", "None", "nan", "NA"];
+/// The grammar of a collection, which decides what an element without quotes means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Notation {
+    /// `{A,B}`, which quotes an element only where it must.
+    PostgreSql,
+    /// `c("A", "B")`.
+    R,
+    /// Square or round brackets, and sets of quoted texts: JSON, Python, NumPy and SQL's `ARRAY`.
+    Other,
+}
+
+impl Notation {
+    fn of(cell: &str) -> Self {
+        let mut elements = cell.split(['{', ',']).map(str::trim_start);
+        if cell.starts_with("c(") {
+            Self::R
+        } else if cell.starts_with('{')
+            && !elements.any(|element| element.starts_with('\'') || element.starts_with("np."))
+        {
+            Self::PostgreSql
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Whether an element without quotes is missing. Elsewhere `NA` may be sodium or Namibia.
+    fn is_null(self, element: &str) -> bool {
+        match self {
+            Self::PostgreSql => element.eq_ignore_ascii_case("NULL"),
+            Self::R => ["NA", "NULL"].contains(&element),
+            Self::Other => ["null", "NULL", "None", "nan", "<NA>"].contains(&element),
+        }
+    }
+}
 
 /// The contents of a cell that is not missing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -127,7 +159,7 @@ fn parse_collection(text: &str, is_separator: &dyn Fn(char) -> bool) -> Collecti
     if EMPTY_COLLECTIONS.contains(&text) {
         return Collection::Read(ListedCodes::default());
     }
-    let text = strip_constructor(text);
+    let (notation, text) = (Notation::of(text), strip_constructor(text));
     let (opening, closing) = match text.chars().next() {
         Some('[') => ('[', ']'),
         Some('{') => ('{', '}'),
@@ -149,7 +181,8 @@ fn parse_collection(text: &str, is_separator: &dyn Fn(char) -> bool) -> Collecti
         Some(inside)
             if opening != '(' || is_quoted || inside.is_empty() || inside.contains(',') =>
         {
-            split_elements(inside, is_separator).map_or(Collection::Damaged, Collection::Read)
+            split_elements(inside, notation, is_separator)
+                .map_or(Collection::Damaged, Collection::Read)
         }
         None if opening != '(' || is_quoted => Collection::Damaged,
         _ => Collection::Absent,
@@ -190,7 +223,11 @@ fn parse_json(text: &str) -> Option<ListedCodes> {
 }
 
 /// Splits the inside of a collection. Returns `None` if it is nested or abridged, or has only missing elements.
-fn split_elements(inside: &str, is_separator: &dyn Fn(char) -> bool) -> Option<ListedCodes> {
+fn split_elements(
+    inside: &str,
+    notation: Notation,
+    is_separator: &dyn Fn(char) -> bool,
+) -> Option<ListedCodes> {
     let ends_element = |character: char| character == ',' || is_separator(character);
     let (mut parts, mut has_nulls, mut rest) = (Vec::new(), false, inside);
     loop {
@@ -217,7 +254,7 @@ fn split_elements(inside: &str, is_separator: &dyn Fn(char) -> bool) -> Option<L
                 let words = Vec::from_iter(element.split_whitespace());
                 if words.contains(&"...") {
                     return None;
-                } else if NULL_ELEMENTS.contains(&element.trim()) {
+                } else if notation.is_null(element.trim()) {
                     has_nulls = true;
                 } else if words.iter().all(|word| is_number_or_flag(word)) {
                     parts.extend(words.into_iter().map(str::to_owned));

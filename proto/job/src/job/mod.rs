@@ -264,7 +264,8 @@ impl Job {
             return self.apply_sum(state, &integers, summands, None);
         }
         // The counts of units and for adaptive clipping are the sum's last coordinates.
-        let last = operation.decode_range(&sum, sum.len().saturating_sub(2)..sum.len());
+        let last = operation
+            .decode_range(&sum, sum.len().saturating_sub(operation.counts_at_end())..sum.len());
         let round = self.round(operation, state, &last, summands);
         let (integers, mut next) = (operation.decode_lazily(&sum), state.clone());
         let unrotated = training::unrotate(&round, integers.clone());

@@ -8,8 +8,9 @@ use tributary_secagg::ResultQc;
 
 use super::Job;
 use crate::model::history::Evaluations;
+use crate::model::label_watch::LabelWatch;
 use crate::model::recounts::{MAX_STORED_LEN, Recounts};
-use crate::model::state::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
+use crate::model::state::sections::{CENTRING_SUMS, LABEL_WATCHES, RECOUNTS, ROW_COUNTS};
 use crate::model::state::{ModelState, StateError, fixed_len, group_sums};
 use crate::plan::{Operation, Plan};
 use crate::spec::TrainingSpec;
@@ -99,8 +100,14 @@ impl Plan {
         let counts = self.row_count_plan().map(|(_, counts)| counts.count_len());
         let counts = ROW_COUNTS.encoded_len(counts)
             + CENTRING_SUMS.encoded_len(self.centring_len())
+            + LABEL_WATCHES.encoded_len(self.label_watches_len())
             + RECOUNTS.encoded_len(self.main().recount.as_ref().map(|_| MAX_STORED_LEN));
         (min_bytes, min_bytes + clip_factor_bytes + counts + sums + evaluations)
+    }
+
+    fn label_watches_len(&self) -> Option<usize> {
+        let targets = self.main().recount.as_ref()?.targets;
+        (targets > 0).then_some(targets * LabelWatch::STORED_LEN)
     }
 
     /// Decodes a state's canonical bytes. To establish that the state is valid, the caller must also verify its
@@ -125,6 +132,13 @@ impl Plan {
         if state.row_counts.as_ref().map(Vec::len) != planned.map(|(_, counts)| counts.count_len())
         {
             return Err(StateError("the counts of rows do not match the job".to_owned()));
+        }
+        if state
+            .label_watches
+            .as_ref()
+            .is_some_and(|stored| Some(stored.len()) != self.label_watches_len())
+        {
+            return Err(StateError("the counts of labels do not match the job".to_owned()));
         }
         if let Some(stored) = &state.recounts
             && (self.main().recount.is_none() || Recounts::decode(stored).is_none())

@@ -4,6 +4,7 @@ pub mod centring;
 pub(crate) mod clip_search;
 pub mod history;
 pub mod label_scale;
+pub(crate) mod label_watch;
 pub mod person_sizes;
 pub mod recounts;
 pub(crate) mod scaffold;

@@ -141,6 +141,11 @@ impl OperationPlan {
         self.recount.as_ref().map_or(self.value_count(), |count| count.index)
     }
 
+    /// Returns how many of a training sum's last values may be counts: of labels, of units, and for adaptive clipping.
+    pub(crate) fn counts_at_end(&self) -> usize {
+        2 + self.recount.as_ref().map_or(0, |count| count.targets)
+    }
+
     /// Returns the fixed-point scale: the integer that represents 1.
     #[must_use]
     pub fn scale(&self) -> f64 {

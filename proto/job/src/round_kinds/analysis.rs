@@ -38,7 +38,11 @@ pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> Pla
     let parameters = job.wide_parameters(shape.length, norm, query.noise_multiplier);
     if !query.is_exact_analysis() {
         // Bound one agency's total in a coordinate: all of its privacy units may add 1 to the same value.
-        let room = Some(job.max_records as f64);
+        let mut rows = job.max_records;
+        if job.version.leaves_room_to_grow() {
+            rows = QuerySpec::analysis_rows_with_room(job.thresholds.n, rows, shape.length);
+        }
+        let room = Some(rows as f64);
         return job.plan(Operation::Query, &ReleaseParameters { room, ..parameters }, shape.rounds);
     }
     let parameters = ReleaseParameters { dimension: shape.length * LIMBS, ..parameters };

@@ -10,6 +10,7 @@ mod evaluation;
 mod fairness;
 mod headroom;
 mod label_counts;
+mod misread_rows;
 mod outline;
 mod query;
 pub(crate) mod recount;

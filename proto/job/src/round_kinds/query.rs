@@ -15,7 +15,11 @@ impl OperationKind for Query {
         if let Some(shape) = job.spec.analysis_shape() {
             return Some(super::analysis::plan(job, query, shape));
         }
-        let parameters = query.release(&job.thresholds, job.max_records, job.version);
+        let mut rows = job.max_records;
+        if job.version.leaves_room_to_grow() {
+            rows = query.rows_with_room(job.thresholds.n, rows);
+        }
+        let parameters = query.release(&job.thresholds, rows, job.version);
         let parameters = job.adapt_to_cohort(parameters);
         Some(job.plan(Operation::Query, &parameters, u32::from(job.max_attempts)))
     }

@@ -133,6 +133,7 @@ impl Plan {
             ListedIn::Card
         };
         let mut warnings = Vec::from_iter(Self::collapse_warning(spec, state));
+        warnings.extend(Self::lost_labels_warning(spec, state));
         if let Some(mut account) = self.first_row_account(spec, state) {
             warnings.extend(account.omission_warnings(missing, listed));
             let counted_under = self.row_count_plan().map(|(statistics, _)| statistics.version);

@@ -6,7 +6,7 @@
 use tributary_analysis_rounds::account::{Change, Counted, Entry, Omission, RowAccount};
 use tributary_value::number::format_thousands;
 
-use crate::spec::{DataSpec, printable};
+use crate::spec::{BoundsFrom, DataSpec, printable};
 
 /// Something that is wrong with a target's cells.
 struct CellProblem {
@@ -55,12 +55,29 @@ impl DataSpec {
         account: &RowAccount,
         labels: Option<&[f64]>,
     ) -> Vec<String> {
+        self.warn_about_cells(account, labels, |_| true)
+    }
+
+    /// Returns those of [`Self::target_cell_warnings`] that are about lost labels. Other codes than the job's may be right.
+    pub(super) fn lost_label_warnings(&self, account: &RowAccount, labels: &[f64]) -> Vec<String> {
+        let is_drafted = self.bounds_from == BoundsFrom::Table;
+        self.warn_about_cells(account, Some(labels), |problem| {
+            problem.loses_label && !(is_drafted && problem.change == Change::Unlisted)
+        })
+    }
+
+    fn warn_about_cells(
+        &self,
+        account: &RowAccount,
+        labels: Option<&[f64]>,
+        is_wanted: impl Fn(&&CellProblem) -> bool,
+    ) -> Vec<String> {
         let (targets, mut warnings) = (self.label.targets(), Vec::new());
         for (index, target) in targets.iter().enumerate().filter(|_| self.label.has_targets()) {
             let labels = labels.and_then(|labels| labels.get(index)).copied();
             let problems = if target.codes.is_empty() { OF_CLASSES } else { OF_CODES };
             let warn = |problem: &CellProblem| problem.warning(account, &target.column, labels);
-            warnings.extend(problems.iter().filter_map(warn));
+            warnings.extend(problems.iter().filter(&is_wanted).filter_map(warn));
         }
         warnings
     }

@@ -96,10 +96,11 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     // The gradient of a very small model is padded with zeros to the length of a tail round's histogram.
     let sum_len = if has_tail_rounds { sum_len.max(TAIL_LEN) } else { sum_len };
     let centring = Centring::from_job(job.spec, job.parameters);
-    let recount = RecountPlan::new(job.spec, sum_len, job.declared);
+    let recount = RecountPlan::new(job.spec, job.statistics_version, sum_len, job.declared);
     let norm = recount.as_ref().map_or(privacy.clip_norm, RecountPlan::norm);
-    let dimension =
-        sum_len + usize::from(recount.is_some()) + usize::from(privacy.adaptive_clip.is_some());
+    let dimension = sum_len
+        + recount.as_ref().map_or(0, RecountPlan::count_len)
+        + usize::from(privacy.adaptive_clip.is_some());
     let base_parameters =
         job.wide_parameters(dimension, norm, privacy.noise_multiplier.unwrap_or(1.0));
     let base_parameters = job.adapt_to_cohort(base_parameters);

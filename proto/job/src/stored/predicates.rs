@@ -18,6 +18,12 @@ impl Version {
         self.number() >= 19
     }
 
+    /// Whether the training rounds of a job with several targets count each target's labels.
+    #[must_use]
+    pub fn recounts_labels(self) -> bool {
+        self.number() >= 19
+    }
+
     /// Whether a continuation reads the statistics round under the version that ran it; see
     /// [`Start::statistics_version`](crate::Start::statistics_version).
     #[must_use]
@@ -339,6 +345,19 @@ impl Version {
     #[must_use]
     pub fn expects_a_colluder(self) -> bool {
         self.number() >= 2
+    }
+
+    /// Whether the sums of a query have room for tables that have outgrown their declared size. Up to version 18, they could be
+    /// capped just above it.
+    #[must_use]
+    pub fn leaves_room_to_grow(self) -> bool {
+        self.number() >= 19
+    }
+
+    /// Whether a model's file has the valid codes that the cards state for its lists of codes.
+    #[must_use]
+    pub fn states_valid_codes(self) -> bool {
+        self.number() >= 19
     }
 
     /// Whether a whole text is one privacy unit. In version 1, each of its token windows was a separate unit.

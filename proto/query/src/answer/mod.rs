@@ -5,6 +5,7 @@
 //! population. The intervals are computed by simulating the known noise distribution, in the same way for every
 //! formula.
 
+mod doubts;
 mod quantiles;
 
 use std::cmp::Ordering;
@@ -102,13 +103,13 @@ pub struct Order {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Accuracy {
     /// The fixed-point scale: the integer that represents one row.
-    steps: f64,
+    pub(crate) steps: f64,
     /// Standard deviation of the noise in a sum, in rows; 0 without noise.
     deviation: f64,
 }
 
 /// An answer.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Answer {
     /// Names of the columns.
     pub columns: Vec<String>,
@@ -120,6 +121,15 @@ pub struct Answer {
     /// The warnings that are not the row account's, such as of quantiles that their histograms cannot resolve.
     #[serde(skip)]
     pub method_warnings: Vec<String>,
+    /// Those of them for which the whole answer is withheld; see [`Self::doubts`].
+    #[serde(skip)]
+    pub method_doubts: Vec<String>,
+    /// The standard deviation of the noise in one sum, in rows.
+    #[serde(skip)]
+    pub noise: f64,
+    /// The columns whose clamping changes no figure of this answer.
+    #[serde(skip)]
+    pub only_ranked: Vec<String>,
 }
 
 impl Answer {
@@ -232,6 +242,9 @@ impl QuerySpec {
         let mut answer = Answer { row_account, ..answer_rows.answer(sums)? };
         if answer.row_account.is_none() {
             answer.method_warnings.extend(self.unchecked_sampling_warning());
+            let capping = self.doubt_capping(total, accuracy);
+            answer.method_warnings.extend(capping.clone());
+            answer.method_doubts.extend(capping);
         }
         Ok(answer)
     }
@@ -311,7 +324,8 @@ impl<'a> AnswerRows<'a> {
     fn answer(&self, total: &[i64]) -> Result<Answer, SpecError> {
         let (mut groups, others) = self.groups(total)?;
         let selection = &self.spec.answer;
-        let selection_warning = self.warn_about_selection(&groups);
+        let selection_doubt = self.warn_about_selection(&groups);
+        let only_ranked = self.list_only_ranked(&groups);
         if let Some(having) = &selection.having {
             groups.retain(|group| self.holds(having, group) == SqlBool::Yes);
         }
@@ -329,11 +343,24 @@ impl<'a> AnswerRows<'a> {
         let mut draws = Draws::new();
         let shown: Vec<Group> = shown.take(limit.unwrap_or(usize::MAX)).chain(others).collect();
         let mut method_warnings = self.warn_about_columns(&shown);
-        method_warnings.extend(selection_warning);
+        // A withheld quantile is an empty cell, which misleads nobody.
+        let mut method_doubts =
+            if self.withholds_unresolved() { Vec::new() } else { method_warnings.clone() };
+        method_warnings.extend(selection_doubt.clone());
+        method_doubts.extend(selection_doubt);
         let rows =
             shown.iter().map(|group| self.row(group, &mut draws)).collect::<Result<_, _>>()?;
         let columns = selection.columns.iter().map(|output| output.name.clone()).collect();
-        Ok(Answer { columns, rows, row_account: None, method_warnings })
+        let noise = self.accuracy.deviation;
+        Ok(Answer {
+            columns,
+            rows,
+            row_account: None,
+            method_warnings,
+            method_doubts,
+            noise,
+            only_ranked,
+        })
     }
 
     /// Returns the groups that are shown separately, and one group that merges all the others.

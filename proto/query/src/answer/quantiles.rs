@@ -36,8 +36,8 @@ impl AnswerRows<'_> {
         bins.into_iter().find(is_unresolved).filter(|_| self.value(formula, group).is_some())
     }
 
-    /// Whether unresolved quantiles are withheld. Answers of earlier versions keep their values, and those without noise
-    /// are compared with databases, so both only get the warning.
+    /// Whether unresolved quantiles are withheld. In an answer of an earlier version, or without noise, they keep
+    /// their values, and the whole answer is withheld instead.
     pub(super) fn withholds_unresolved(&self) -> bool {
         self.spec.methods.withholds_unresolved() && self.accuracy.deviation > 0.0
     }

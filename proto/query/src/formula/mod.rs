@@ -303,15 +303,18 @@ pub(super) struct QuantileBin<'a> {
     pub(super) first_index: i64,
     /// The bin's share of the values.
     pub(super) share: f64,
+    /// Whether the bin begins or ends the histogram, and so also holds the values beyond it.
+    pub(super) is_at_edge: bool,
 }
 
 impl<'a> QuantileBin<'a> {
     fn find(counts: &[f64], key: &'a Key, at: f64) -> Option<Self> {
         let Key::Bands { column, width, first, .. } = key else { return None };
         let index = (quantile(counts, key, at, -1.0)? / width).round() as i64;
-        let count = counts.get(usize::try_from(index.checked_sub(*first)?).ok()?)?;
-        let share = count / counts.iter().sum::<f64>();
-        Some(Self { column, width: *width, index, first_index: *first, share })
+        let cell = usize::try_from(index.checked_sub(*first)?).ok()?;
+        let share = counts.get(cell)? / counts.iter().sum::<f64>();
+        let is_at_edge = cell == 0 || cell + 1 == counts.len();
+        Some(Self { column, width: *width, index, first_index: *first, share, is_at_edge })
     }
 }
 

@@ -73,6 +73,8 @@ pub enum PauseReason {
     RecordCount,
     /// The noisy count shows that most answers exceed the context, and the job is held until a user resumes it.
     CutAnswers,
+    /// The noisy count shows so many misread rows that the model would be wrong, and the job is held until a user resumes it.
+    MisreadRows,
     /// Enough agencies take part, and the next attempt begins after a short delay.
     NextAttempt,
     /// The aggregator process that runs the job is stopping, or handing the job over to another process.
@@ -98,6 +100,7 @@ impl PauseReason {
             Self::Dropouts => "dropouts",
             Self::RecordCount => "record-count",
             Self::CutAnswers => "cut-answers",
+            Self::MisreadRows => "misread-rows",
             Self::NextAttempt => "next-attempt",
             Self::Handover => "handover",
             Self::Halted => "halted",
@@ -119,6 +122,8 @@ pub enum HoldCause {
     RecordCount,
     /// See [`PauseReason::CutAnswers`].
     CutAnswers,
+    /// See [`PauseReason::MisreadRows`].
+    MisreadRows,
 }
 
 impl From<HoldCause> for PauseReason {
@@ -128,6 +133,7 @@ impl From<HoldCause> for PauseReason {
             HoldCause::Dropouts => Self::Dropouts,
             HoldCause::RecordCount => Self::RecordCount,
             HoldCause::CutAnswers => Self::CutAnswers,
+            HoldCause::MisreadRows => Self::MisreadRows,
         }
     }
 }

@@ -174,8 +174,8 @@ pub fn add_planted_analyses(
             node: 0,
         };
         let is_outgrown = name.ends_with(OUTGROWN);
-        // The cap is about the declared size, and the largest sum must lie between it and twice that.
-        let declared = if is_outgrown { ROWS / 2 } else { ROWS };
+        // The cap is about 16 times the declared size, and the largest sum must lie between it and twice that.
+        let declared = if is_outgrown { ROWS / 32 } else { ROWS };
         let Shifts { all: largest, account, capped, by_round } =
             max_relative_shift(spec, declared, rows_per_unit, seed, &mut noise)?;
         checks.extend(is_outgrown.then(|| capping_check(name, capped)));
@@ -339,7 +339,7 @@ mod tests {
     fn only_an_outgrown_table_moves_the_capped_amount() {
         let spec = compile::<Table1Args>(&["--columns", "g"], &[]).unwrap();
         let seed = Seed { audit: 1, stream: FIRST_RNG_STREAM, neighbour: 0, round: 0, node: 0 };
-        let [outgrown, fitting] = [ROWS / 2, ROWS].map(|declared| {
+        let [outgrown, fitting] = [ROWS / 32, ROWS].map(|declared| {
             let mut noise = PooledVariance::default();
             max_relative_shift(&spec, declared, 1, seed, &mut noise).unwrap().capped
         });

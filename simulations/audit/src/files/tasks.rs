@@ -27,7 +27,7 @@ const DECLARED: u64 = 240;
 
 /// The sizes that agencies declare for the query on an outgrown table. Sixteen agencies share the range of a sum, which gives each a cap of
 /// about 125 rows.
-const OUTGROWN_DECLARED: [u64; 16] = [20; 16];
+const OUTGROWN_DECLARED: [u64; 16] = [5; 16];
 
 /// Maximum rows per person in queries.
 const MAX_ROWS_PER_PERSON: u32 = 3;

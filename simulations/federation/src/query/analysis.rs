@@ -163,7 +163,7 @@ impl LocalFiles {
             question.request.finish(&schema, &outcome).inspect_err(|_| notes.extend(row_warnings));
         let report =
             outcome.account_for_rows(report.map_err(with_causes)?).with_cautions(disagreements);
-        let mut report = report.with_derived(&query);
+        let mut report = report.with_derived(&query).judged(&query, &outcome, columns);
         report.notes.extend(described.ranges.to_note());
         let figures = Figures::from_report(&report);
         if plan.is_some() && !figures.is_empty() {
@@ -176,10 +176,7 @@ impl LocalFiles {
                 question.request.finish(&schema, &outcome).map_err(with_causes)
             };
             match run_exactly() {
-                Ok(exact) => {
-                    let warning = figures.compare(&Figures::from_report(&exact));
-                    report = report.with_cautions(warning.into_iter().collect());
-                }
+                Ok(exact) => report.doubts.extend(figures.compare(&Figures::from_report(&exact))),
                 Err(error) => {
                     notes.push(format!("there is no exact result to compare with: {error}"))
                 }

@@ -110,8 +110,11 @@ pub(super) fn write_pooled_card(
     let codebooks: Vec<Codebook> =
         tables.agencies.iter().map(|table| table.codebook().clone()).collect();
     let merged = tables.merge(&codebooks);
-    let mut codebook =
-        Codebook { person: merged.person().map(str::to_owned), ..Codebook::default() };
+    let mut codebook = Codebook {
+        person: merged.person().map(str::to_owned),
+        max_records_per_person: merged.rows_per_person,
+        ..Codebook::default()
+    };
     for name in columns {
         let is_hidden = |own: &Codebook| own.column(name).is_some_and(|(_, card)| card.hidden);
         let hidden = codebooks

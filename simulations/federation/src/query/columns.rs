@@ -106,6 +106,15 @@ impl Tables {
         self.merge(&self.person_codebooks()).person().map(str::to_owned)
     }
 
+    /// Returns the most rows that one person has: as the cards state it, or else in the column `person` of the tables.
+    pub(super) fn find_rows_per_person(&self, person: &str) -> Result<u32, SimulationError> {
+        if let Some(stated) = self.merge(&self.person_codebooks()).rows_per_person {
+            return Ok(stated);
+        }
+        let counts = map_agencies(&self.agencies, |table| table.count_persons(person))?;
+        Ok(counts.iter().map(|counts| counts.most_rows).fold(1, u32::max))
+    }
+
     /// Returns a test of whether some table's header has a column.
     pub(super) fn column_test(&self) -> impl Fn(&str) -> bool + use<> {
         let names = self.agencies.iter().flat_map(AgencyTable::names);
@@ -249,6 +258,7 @@ impl Tables {
     fn person_codebooks(&self) -> Vec<Codebook> {
         let only_person = |table: &AgencyTable| Codebook {
             person: table.codebook().person.clone(),
+            max_records_per_person: table.codebook().max_records_per_person,
             ..Codebook::default()
         };
         self.agencies.iter().map(only_person).collect()

@@ -18,11 +18,13 @@ mod written;
 
 use std::path::PathBuf;
 
-use tributary_analysis_client::{Figures, SqlQuery};
+use tributary_analysis_client::{RowLimitNeeded, SqlQuery, doubt_question};
 use tributary_dp::{DpError, Release, SecretRng};
 use tributary_job::Version;
 use tributary_job::account::RowAccount;
-use tributary_job::query::{Accuracy, Answer, Formula, Grid, Key, Person, QuerySpec};
+use tributary_job::query::{
+    Accuracy, Answer, Grid, Key, MAX_RECORDS_PER_PERSON, Person, QuerySpec,
+};
 use tributary_profile::DistinctLimits;
 use tributary_sql::{Cost, Forecast, Kind, Options, Refusal, SIMULATION_NOTE, show};
 
@@ -55,8 +57,10 @@ pub struct QueryRequest {
     pub noise: f64,
     /// The cost from which the noise multiplier is derived instead, unless `noise` is 0.
     pub epsilon: Option<f64>,
-    /// The person column and the maximum number of rows per person, if the privacy unit is the person.
-    pub person: Option<Person>,
+    /// The person column, if the privacy unit is the person and the cards do not name it.
+    pub person: Option<String>,
+    /// The stated limit on the rows of a person.
+    pub records_per_person: Option<u32>,
     /// Makes noise and rounding repeatable.
     pub seed: Option<u64>,
 }
@@ -76,6 +80,8 @@ pub struct QueryResult {
     pub notes: Vec<String>,
     /// The reasons why the answer may not mean what it seems to.
     pub warnings: Vec<String>,
+    /// The reasons for which the answer is withheld.
+    pub doubts: Vec<String>,
 }
 
 /// The cost of a query that has not been run.
@@ -105,8 +111,8 @@ impl QueryResult {
 struct PreparedQuery {
     spec: QuerySpec,
     tables: Tables,
-    /// Each agency's row count. Empty if the tables did not have to be read.
-    rows: Vec<u64>,
+    /// The columns, and each agency's row count, which is empty if the tables did not have to be read.
+    described: Described,
     notes: Vec<String>,
     warnings: Vec<String>,
 }
@@ -117,7 +123,9 @@ impl QueryRequest {
     /// # Errors
     /// If the query or the tables are invalid. The message gives the remedy.
     pub fn answer(&self) -> Result<QueryResult, SimulationError> {
-        let PreparedQuery { spec, tables, rows, mut notes, mut warnings } = self.prepare(false)?;
+        let PreparedQuery { spec, tables, described, mut notes, mut warnings } =
+            self.prepare(false)?;
+        let Described { rows, columns, .. } = described;
         let agencies = tables.agencies.len();
         let (agency_counts, answer, cost) = if self.noise > 0.0 {
             let release = release(&spec, agencies, &rows)?;
@@ -136,21 +144,11 @@ impl QueryRequest {
         notes.extend(omission_notes(&spec, &tables, &agency_counts));
         notes.extend(cost.map(|_| SIMULATION_NOTE.to_owned()));
         let row_account = Some(exact_account(&agency_counts));
-        let mut answer = Answer { row_account, ..answer.map_err(SimulationError::settings)? };
-        // Without persons, the sums are the exact ones plus noise. Groups can be compared only by their labels.
-        let is_shown =
-            |key| spec.answer.columns.iter().any(|shown| shown.formula == Formula::Group(key));
-        if cost.is_some() && spec.person.is_some() && (0..spec.groups.len() as u32).all(is_shown) {
-            let (mut spec, grid) = (spec.clone(), Grid::finest(rows.iter().sum()));
-            spec.person.iter_mut().for_each(|person| person.records = u32::MAX);
-            let total = self.exact_sum(&spec, &tables, grid)?.1;
-            let exact =
-                spec.answer(&total, Accuracy::exact(grid)).map_err(SimulationError::settings)?;
-            let warning = Figures::from_answer(&answer).compare(&Figures::from_answer(&exact));
-            answer.method_warnings.extend(warning);
-        }
+        let answer = Answer { row_account, ..answer.map_err(SimulationError::settings)? };
+        let mut doubts = doubt_question(&spec, &columns);
+        doubts.extend(answer.doubts(&spec, columns.rows_per_person));
         warnings.extend(answer.warnings());
-        Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes, warnings })
+        Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes, warnings, doubts })
     }
 
     /// Returns the query's privacy cost and notes for the user. Reads only the required column statistics.
@@ -162,9 +160,9 @@ impl QueryRequest {
             let problem = "--plan shows the privacy cost of a noisy answer, and --noise 0 and --epsilon none add no noise";
             return Err(SimulationError::Settings(problem.to_owned()));
         }
-        let PreparedQuery { spec, tables, rows, notes, warnings } = self.prepare(true)?;
+        let PreparedQuery { spec, tables, described, notes, warnings } = self.prepare(true)?;
         let agencies = tables.agencies.len();
-        let release = release(&spec, agencies, &rows)?;
+        let release = release(&spec, agencies, &described.rows)?;
         let forecast = Forecast::new(&spec, &release, agencies).map_err(accounting_error)?;
         Ok(QueryPlan { forecast, notes, warnings })
     }
@@ -196,6 +194,12 @@ impl QueryRequest {
             })?;
             tables.exclude_misfits(&mut described, &columns)?;
         }
+        if let Some(person) = person.as_ref().filter(|person| !exact && person.records == u32::MAX)
+        {
+            let limit = tables.find_rows_per_person(&person.column)?;
+            described.columns.rows_per_person =
+                Some(limit).filter(|rows| *rows <= MAX_RECORDS_PER_PERSON);
+        }
         notes.extend(described.notes());
         notes.extend(described.ranges.to_note().filter(|_| !plan_only));
         let (schema, empty) = (described.columns.sql_schema(), Kind::texts(Some(Vec::new())));
@@ -208,6 +212,10 @@ impl QueryRequest {
             query.compile(&described.columns, options).map_err(|error| {
                 match error.downcast_ref::<Refusal>() {
                     Some(refusal) => settings_error(explain_refusal(refusal, &tables, &described)),
+                    None if error.is::<RowLimitNeeded>() => settings_error(format!(
+                        "a person has more than {MAX_RECORDS_PER_PERSON} rows, which is the most that a query with noise can \
+                         use: give --records-per-person N to use a sample of each person's rows"
+                    )),
                     None => with_causes(error),
                 }
             })
@@ -226,7 +234,7 @@ impl QueryRequest {
             spec.validate().map_err(|e| settings_error(e.to_string()))?;
             let warnings = warnings_for(&spec);
             notes.retain(|note| !described.is_superseded(note, &spec));
-            return Ok(PreparedQuery { spec, tables, rows: described.rows, notes, warnings });
+            return Ok(PreparedQuery { spec, tables, described, notes, warnings });
         }
         // Without noise, the rows per person need no limit.
         options.person.iter_mut().for_each(|person| person.records = u32::MAX);
@@ -253,16 +261,17 @@ impl QueryRequest {
         }
         let warnings = warnings_for(&spec);
         notes.retain(|note| !described.is_superseded(note, &spec));
-        Ok(PreparedQuery { spec, tables, rows: described.rows, notes, warnings })
+        Ok(PreparedQuery { spec, tables, described, notes, warnings })
     }
 
     /// Returns the person column of the request, or else that of the cards.
     fn privacy_unit(&self, tables: &Tables, notes: &mut Vec<String>) -> Option<Person> {
-        self.person.clone().or_else(|| {
+        let column = self.person.clone().or_else(|| {
             let column = tables.person()?;
             notes.push(format!("the cards say that {column} identifies persons, so the query runs as with --person {column:?}"));
-            Some(Person { column, records: 1 })
-        })
+            Some(column)
+        })?;
+        Some(Person::new(column, self.records_per_person))
     }
 
     /// Returns each agency's counts of read and omitted rows, and the sum of all agencies' vectors, each of which

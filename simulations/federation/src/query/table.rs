@@ -12,6 +12,7 @@ use tributary_data::source::survey::{Ambiguity, Findings, Setting};
 use tributary_data::source::{Notes, Table};
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_profile::DistinctLimits;
+use tributary_profile::conformance::PersonCounts;
 
 use super::rows::StrictTable;
 use super::survey::{TableSurvey, survey_table};
@@ -50,7 +51,11 @@ impl AgencyTable {
         path: &Path,
         settings: &TableFormat,
     ) -> Result<Self, SimulationError> {
-        let file = settings.file_from_settings(path).map_err(with_options)?;
+        let file = settings
+            .clone()
+            .or_timedeltas_by_card()
+            .file_from_settings(path)
+            .map_err(with_options)?;
         Ok(Self { agency, file, remarks: Vec::new() })
     }
 
@@ -73,6 +78,7 @@ impl AgencyTable {
     pub(super) fn codebook(&self) -> &Codebook {
         static NONE: Codebook = Codebook {
             person: None,
+            max_records_per_person: None,
             key: None,
             first_entry: None,
             calendar: None,
@@ -213,17 +219,7 @@ impl AgencyTable {
         read: impl FnOnce(&mut dyn Table) -> Result<(T, QuerySums), DataError>,
     ) -> Result<(T, AgencyCounts), SimulationError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
-        let open = || {
-            self.file.open().map(|mut table| {
-                if let Some(person) = person {
-                    table = tributary_data::source::restore_numbers(
-                        table,
-                        self.file.mapping().inputs(person),
-                    );
-                }
-                self.wrap_strict(table, person)
-            })
-        };
+        let open = || self.open_with_person(person);
         let counted = open().and_then(|mut table| {
             let (result, sums) = read(&mut table)?;
             let blank = table.notes().blank_rows;
@@ -245,6 +241,23 @@ impl AgencyTable {
             Ok((result, AgencyCounts { sums, unidentified, blank }))
         });
         counted.map_err(|error| self.table_error(&error))
+    }
+
+    /// Counts the rows of each person.
+    pub(super) fn count_persons(&self, person: &str) -> Result<PersonCounts, SimulationError> {
+        let counts = self
+            .open_with_person(Some(person))
+            .and_then(|mut table| PersonCounts::read(&mut table, person));
+        counts.map_err(|error| self.table_error(&error))
+    }
+
+    fn open_with_person(&self, person: Option<&str>) -> Result<StrictTable<'_>, DataError> {
+        let mut table = self.file.open()?;
+        if let Some(person) = person {
+            table =
+                tributary_data::source::restore_numbers(table, self.file.mapping().inputs(person));
+        }
+        Ok(self.wrap_strict(table, person))
     }
 
     /// Wraps an open table for strict reading with its mapping. If the mapping changes nothing, no cells are copied.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tributary_data::periods::{DateRule, DateSource};
 use tributary_data::source::{self, ReadOptions};
-use tributary_data::{Assets, Dataset, query};
+use tributary_data::{Assets, query};
 use tributary_dp::SecretRng;
 use tributary_engine::budget_ledger::{
     BudgetError, BudgetLedger, BudgetLimit, JobCost, ProtectedUnit,
@@ -28,6 +28,7 @@ use tributary_wire::session::{FromNode, Secagg, ToNode};
 use super::clock::VirtualClock;
 use super::disk::Disk;
 use crate::error::SimulationError;
+use crate::tables::data::load_records;
 use crate::trainers::{self, TrainerKind};
 
 /// The name by which filters in `SIMULATE_LOG` select this module. The name differs from the module's Rust path.
@@ -43,6 +44,8 @@ pub struct NodeSetup {
     pub table: PathBuf,
     /// Public files that the job may refer to, such as a base model or tokenizer.
     pub assets: Assets,
+    /// Whether the job only evaluates.
+    pub only_evaluates: bool,
     /// The job's tensor file.
     pub tensors: Option<Arc<[u8]>>,
     /// The dataset's public record count, which all parties use for planning.
@@ -196,7 +199,7 @@ impl VirtualNode {
 
     fn engine_setup(&self) -> EngineSetup {
         let node_setup = &self.node_setup;
-        let table = node_setup.table.clone();
+        let (table, only_evaluates) = (node_setup.table.clone(), node_setup.only_evaluates);
         let (files, assets) = (node_setup.assets.clone(), node_setup.assets.clone());
         let source = DatasetSource {
             is_database: false,
@@ -206,7 +209,7 @@ impl VirtualNode {
             declared_records: node_setup.declared_records,
             load: Arc::new(move |preparation| {
                 let spec = &preparation.data;
-                Dataset::load_csv(&table, spec, &files).map_err(Into::into)
+                load_records(&table, spec, &files, only_evaluates).map_err(Into::into)
             }),
             compute_sums: query_sum_computer(node_setup.table.clone()),
             read_analysis: analysis_reader(node_setup.table.clone()),

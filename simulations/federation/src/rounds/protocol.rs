@@ -98,6 +98,7 @@ impl Federation {
                 dataset: setup.job.dataset.clone(),
                 table: setup.data.train(agency),
                 assets: setup.data.assets(),
+                only_evaluates: setup.job.only_evaluates(),
                 tensors: shared_tensors.clone(),
                 declared_records: *declared,
                 trainer: setup.trainer,

@@ -35,6 +35,8 @@ pub struct Findings {
     pub short_warnings: Vec<String>,
     /// The number of the agencies' records with a label, for each task or [`NetworkTarget`].
     pub target_labels: Vec<u64>,
+    /// The reasons for which a model of these tables would be wrong.
+    pub doubts: Vec<String>,
 }
 
 /// A warning about one column.
@@ -69,17 +71,24 @@ impl Tables {
         let is_reported = |column: &str| differing.contains(column);
         of_columns.extend(self.check_unlisted_categories(spec, data, is_reported)?);
         of_columns.extend(self.out_of_bounds_warnings(spec, is_reported));
-        of_columns.extend(self.missing_target_warnings(job));
+        let imputed = self.missing_target_warnings(job);
+        let mut doubts = Vec::from_iter(imputed.iter().map(|found| found.text.clone()));
+        of_columns.extend(imputed);
         let columns_at = warnings.len();
         let (names, target_labels) = self.count_labels(job);
         warnings.extend(spec.unoffered_warning());
-        warnings.extend(unlabelled_targets_warning(spec, &names, &target_labels));
-        warnings.extend(spec.target_cell_warnings(&account, Some(&self.accounted_labels(spec))));
+        let (unlabelled, labels) =
+            (unlabelled_targets_warning(spec, &names, &target_labels), self.accounted_labels(spec));
+        warnings.extend(unlabelled.clone());
+        warnings.extend(spec.target_cell_warnings(&account, Some(&labels)));
+        // Rows with unlisted labels are left out only if the scenario asks for it.
+        let mut unasked = account.clone();
+        unasked.left_out.retain(|entry| entry.reason != Omission::Unlisted);
+        doubts.extend(spec.doubts(&unasked, Some(&labels)).into_iter().chain(unlabelled));
         warnings.extend(self.text_warnings(spec));
         warnings.extend(self.vector_warning(spec));
         warnings.extend(self.spelling_warning(spec));
         // The warnings above say more about their rows than the account can, so only its other entries are added.
-        // Unlisted labels are left out only if the scenario asks for it.
         let mut others = account.clone();
         others.left_out.retain(|entry| {
             !matches!(
@@ -106,7 +115,7 @@ impl Tables {
         let short = shorten(&Vec::from_iter(of_columns.iter().map(ColumnWarning::as_reasoned)));
         short_warnings.splice(columns_at..columns_at, short.into_iter().flatten());
         warnings.splice(columns_at..columns_at, of_columns.into_iter().map(|found| found.text));
-        Ok(Findings { account, warnings, short_warnings, target_labels })
+        Ok(Findings { account, warnings, short_warnings, target_labels, doubts })
     }
 
     fn spelling_warning(&self, spec: &DataSpec) -> Option<String> {

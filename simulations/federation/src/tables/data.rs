@@ -361,6 +361,24 @@ fn for_testing(spec: &DataSpec) -> DataSpec {
     }
 }
 
+/// Reads a simulated agency's table. A bad cell is an error in training, whose draft filters unusable rows out. An evaluation has
+/// no such draft, so it leaves them out as a node does, and its row account counts them.
+///
+/// # Errors
+/// If the table cannot be read.
+pub fn load_records(
+    path: &Path,
+    spec: &DataSpec,
+    assets: &Assets,
+    only_evaluates: bool,
+) -> Result<Dataset, tributary_data::DataError> {
+    if only_evaluates {
+        Dataset::load_tolerant(path, spec, assets).map(|(data, _)| data)
+    } else {
+        Dataset::load_csv(path, spec, assets)
+    }
+}
+
 fn load(path: &Path, spec: &DataSpec, assets: &Assets) -> Result<Dataset, SimulationError> {
     load_with_counts(path, spec, assets).map(|(data, _)| data)
 }

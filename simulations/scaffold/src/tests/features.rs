@@ -189,7 +189,7 @@ fn identifiers_are_distinguished_from_unique_measurements() {
 }
 
 #[test]
-fn repeated_person_identifier_suggests_the_person_option() {
+fn a_repeated_person_identifier_becomes_the_person() {
     for (name, has_one_label_per_person) in
         [("patient_id", true), ("SubjectNo", false), ("who", true)]
     {
@@ -208,7 +208,13 @@ fn repeated_person_identifier_suggests_the_person_option() {
             "{}",
             drafted.printed
         );
-        assert_eq!(drafted.option(Topic::Identifier, name), format!("--person {name}"));
+        // A column that only determines the target may be a group.
+        let option = if name == "who" { "--person who" } else { "--person none" };
+        assert_eq!(drafted.option(Topic::Identifier, name), option);
+        assert_eq!(
+            run_new(&text, "--person none").option(Topic::Identifier, name),
+            format!("--person {name}")
+        );
         assert!(!run_new(&text, &format!("--person {name}")).has_warning());
     }
 }

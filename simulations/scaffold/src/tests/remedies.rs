@@ -54,7 +54,10 @@ fn every_offered_option_makes_the_job_use_the_column() {
             format!("seen by doctor {}", if row % 9 == 0 { 0 } else { row })
         }),
         case("x", "different number in each row", |row| row.to_string()),
-        case("patient_id", "identifier of persons", |row| (row % 75).to_string()),
+        Case {
+            arguments: "--person none",
+            ..case("patient_id", "identifier of persons", |row| (row % 75).to_string())
+        },
         case("order_id", "few rows for each value", |row| (row % 300).to_string()),
         case("x", "hardly any value", |row| {
             format!("v{}", if row % 100 == 0 { 0 } else { row % 300 })

@@ -402,6 +402,9 @@ pub struct RunArgs {
     /// many records.
     #[arg(long)]
     pub no_comparisons: bool,
+    /// Train even if so many rows are misread that the model may be wrong, and mark the result as unreliable.
+    #[arg(long)]
+    pub show_withheld: bool,
     /// Also train federated boosted trees with the same privacy guarantee, and compare them with the job's model.
     #[arg(long, conflicts_with = "no_comparisons")]
     pub with_trees: bool,

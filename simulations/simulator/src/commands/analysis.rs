@@ -10,5 +10,5 @@ pub fn run(request: &dyn Request, options: &Options, files: &LocalFiles) -> Resu
     let mut notes = Vec::new();
     let finished = files.analyse(&AnalysisQuery::new(request, options)?, &mut notes);
     notes.iter().for_each(|note| note!("local_tables", "{note}").emit());
-    finished?.print(options.output.0, options.svg.as_deref())
+    finished?.deliver(options.show_withheld)?.print(options.output.0, options.svg.as_deref())
 }

@@ -68,6 +68,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
     };
     let scenario = out.join(SCENARIO);
     super::run::run(&RunArgs {
+        show_withheld: false,
         scenario,
         out: Some(out.clone()),
         plan: false,

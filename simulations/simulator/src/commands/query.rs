@@ -1,16 +1,17 @@
 //! `tributary query`: runs an SQL query on simulated agencies.
 
 use anyhow::{Context as _, Result};
-use tributary_analysis_client::{AnswerFormat, Epsilon, QueryArgs, answer_as_markdown};
+use tributary_analysis_client::{
+    AnswerFormat, Epsilon, QueryArgs, answer_as_markdown, describe_way_out, mark_answer,
+};
 use tributary_federation::query::{LocalFiles, QueryPlan, QueryRequest};
-use tributary_job::query::Person;
+use tributary_messages::withheld::{self, Delivery};
 use tributary_messages::{note, warning};
 use tributary_sql::report::{self, Report};
 use tributary_sql::{SIMULATION_NOTE, show};
 
 /// Runs the query. Notes go to standard error, so that standard output holds only the answer.
 pub fn run(sql: &str, args: &QueryArgs, files: &LocalFiles) -> Result<()> {
-    let records = args.records_per_person;
     let request = QueryRequest {
         sql: sql.to_owned(),
         derive: args.derive.clone(),
@@ -21,7 +22,8 @@ pub fn run(sql: &str, args: &QueryArgs, files: &LocalFiles) -> Result<()> {
         files: files.files.clone(),
         noise: if args.epsilon == Some(Epsilon(None)) { 0.0 } else { args.noise },
         epsilon: args.epsilon.and_then(|epsilon| epsilon.0),
-        person: args.person.clone().map(|column| Person { column, records }),
+        person: args.person.clone(),
+        records_per_person: args.records_per_person,
         seed: files.seed,
     };
     if args.plan {
@@ -35,7 +37,15 @@ pub fn run(sql: &str, args: &QueryArgs, files: &LocalFiles) -> Result<()> {
         }
         return Ok(());
     }
-    let result = request.answer()?;
+    let mut result = request.answer()?;
+    let delivery = withheld::decide(&result.doubts, args.show_withheld, &describe_way_out(None));
+    // The notes and the other warnings say where the bad cells are.
+    let delivery = delivery.inspect_err(|_| {
+        result.warnings.retain(|warning| !result.doubts.contains(warning));
+        print_remarks(&result.notes, &result.warnings)
+    })?;
+    result.answer = mark_answer(&result.answer, delivery);
+    result.warnings.extend((delivery == Delivery::Marked).then(|| withheld::MARK.to_owned()));
     // The table itself has the note on simulations.
     let mut notes = result.notes.clone();
     notes.retain(|note| note != SIMULATION_NOTE || !matches!(args.output.0, AnswerFormat::Table));

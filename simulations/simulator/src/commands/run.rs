@@ -19,6 +19,7 @@ use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers;
 use tributary_job::plan::TableSize;
 use tributary_job::{JobSpec, ModelState, Plan};
+use tributary_messages::withheld::{self, Delivery};
 use tributary_messages::{Diagnostic, note, warning};
 use tributary_model_files::adapted::is_adapted;
 use tributary_model_files::xgboost;
@@ -80,6 +81,12 @@ pub fn run(args: &RunArgs) -> Result<()> {
         .choose_hyperparameters(&declared)
         .map(|chosen| note!("defaults_chosen", "{chosen}"));
     remarks.iter().chain(&chosen).for_each(Diagnostic::emit);
+    let way_out =
+        "To train anyway, with a result that is marked as unreliable, add --show-withheld";
+    if withheld::decide(&findings.doubts, args.show_withheld, way_out)? == Delivery::Marked {
+        warning!("table_check", "{}", withheld::MARK).emit();
+        findings.warnings.push(withheld::MARK.to_owned());
+    }
     let chosen_job = |path| {
         anyhow::Ok((
             path,

@@ -7,6 +7,7 @@ pub(super) fn to_simulation_error(error: InferenceError) -> SimulationError {
     match error {
         InferenceError::Io { path, source } => SimulationError::Io { path, source },
         InferenceError::Data(problem) => SimulationError::Data(problem),
+        InferenceError::Withheld(withheld) => SimulationError::Withheld(withheld),
         InferenceError::Settings(problem) => SimulationError::Settings(problem),
         InferenceError::Trainer(problem) => SimulationError::Trainer(problem),
         InferenceError::File { path, problem } => SimulationError::Results { path, problem },

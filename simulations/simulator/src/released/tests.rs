@@ -425,8 +425,8 @@ fn absent_out_of_range_and_unknown_inputs_cause_warnings() {
             "\"age\": 1 of 201 values are outside",
         ),
         (
-            reference + &line("\"age\":30", "Oslo").repeat(300),
-            "300 rows (60 %) were changed, because town has a value that is not listed",
+            reference + &line("\"age\":30", "Oslo").repeat(50),
+            "50 rows (20 %) were changed, because town has a value that is not listed",
         ),
         (line("\"age\":30", "NA"), "\"town\" is absent or empty in every row"),
     ] {
@@ -566,7 +566,7 @@ fn a_misspelt_or_frequent_unknown_category_is_reported_but_a_rare_one_is_not() {
         predict_table(&example_model(), ("a.csv", &table), ("inputs.csv", true)).unwrap().1.concat()
     };
     assert!(notes("Róme", 1).contains("\"Róme\" (1) resembles \"Rome\""));
-    assert!(notes("Oslo", 20).contains("\"Oslo\" (20)"));
+    assert!(notes("Oslo", 19).contains("\"Oslo\" (19)"));
     assert_eq!(notes("Oslo", 2), "");
 }
 

@@ -429,6 +429,7 @@ impl Table for MappedTable<'_> {
             rule.has_codes().then(|| UnmappedCodes {
                 column: name.to_owned(),
                 cells: source.unlisted,
+                are_dropped: rule.drops_unlisted_codes(),
                 codes: source.codes.iter().map(|(code, count)| (code.clone(), *count)).collect(),
             })
         };

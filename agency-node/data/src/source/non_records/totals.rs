@@ -124,9 +124,10 @@ impl<'a> Totals<'a> {
                 continue;
             };
             // In a series that doubles, each number is the sum of those before it. Two columns with the same numbers
-            // are one piece of evidence. A repeated number is the sum if all others are negligible.
+            // are one piece of evidence. A sum that is no larger than one of its terms is none: a
+            // standardised column adds up to 0, after which any record can equal the running sum.
             let is_informative =
-                number != 2.0 * column.previous && number != counted && number.abs() != sum.largest;
+                number != 2.0 * column.previous && number != counted && number.abs() > sum.largest;
             if sum.addends >= 3.0 && is_informative && is_sum(number, sum.value) {
                 bits += bits_of_agreement(number, resolution(number), self.columns.len());
                 (addends, counted) = (addends.max(sum.addends), number);

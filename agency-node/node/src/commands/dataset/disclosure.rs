@@ -46,17 +46,6 @@ pub(crate) fn screen_renames(renames: &mut Renames, terminal: Option<Terminal>) 
     }
 }
 
-/// Returns whether the card may omit the `unseen` columns, which no row of a table without a header has.
-pub(crate) fn may_omit(unseen: &[String], terminal: Option<Terminal>) -> anyhow::Result<bool> {
-    let Some(terminal) = terminal.filter(|_| !unseen.is_empty()) else { return Ok(false) };
-    say!(
-        "\nNo row has a value for {}. This was read from the records: a card without these columns reveals it, and \
-         that some row has each of the others.",
-        unseen.join(", ")
-    );
-    terminal.confirm("Treat them as columns that your table lacks", false)
-}
-
 /// Returns a warning if the table would have another default declared count without one of its rows, or with one more.
 pub(crate) fn row_count_warning(rows: u64) -> Option<&'static str> {
     (declared::default_for(rows.saturating_sub(1)) != declared::default_for(rows.saturating_add(1))).then_some(

@@ -36,6 +36,19 @@ pub(crate) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Resu
     Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
 }
 
+/// Makes a table that is being registered read its time spans in the units of its card, unless its mapping names a unit.
+pub(crate) fn read_time_spans_by_card(path: &Path, source: Source) -> anyhow::Result<Source> {
+    let records = source.records(path).map_err(anyhow::Error::msg)?;
+    if records.mapping().timedeltas().is_some() || !records.has_timedeltas() {
+        return Ok(source);
+    }
+    let setting = toml::Table::from_iter([("timedeltas".to_owned(), "card".into())]);
+    Ok(Source {
+        mapping: super::table_location::merge_file_settings(source.mapping, setting)?,
+        ..source
+    })
+}
+
 /// Returns a source with the detected format and prints nothing, so that a table can be read before it is registered.
 pub(crate) fn preview(path: &Path, source: Source) -> anyhow::Result<Source> {
     let mut detected = source.records(path).map_err(anyhow::Error::msg)?.register()?.stored;

@@ -236,9 +236,13 @@ pub enum Dataset {
         dataset: DatasetArgs,
         #[command(flatten)]
         action: card::CardAction,
-        /// With --codebook, accept the proposed mapping and the new card without asking.
-        #[arg(long, requires = "codebook")]
+        /// With --codebook or --set, accept the proposed mapping and the new card without asking.
+        #[arg(long, conflicts_with_all = ["new", "show", "withdraw"])]
         accept_mapping: bool,
+        /// Publish the card although the table does not fit it in this respect, as with a deliberate top-code. NAME is the
+        /// column or the problem's code that the refusal names. Repeat the option for several.
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["new", "show", "withdraw"])]
+        accept_misfit: Vec<String>,
     },
     /// List the datasets.
     List(ListingArgs),
@@ -308,8 +312,20 @@ impl Dataset {
                 let (dir, _lock) = dir.lock_ledger("dataset share-budget").await?;
                 share::share_budget(&dir, (name.as_str(), &with), leave_nothing).await
             }
-            Self::Card { dataset: DatasetArgs { dir, name }, action, accept_mapping } => {
-                card::run_card_action(&dir.open()?, name.as_str(), &action, accept_mapping).await
+            Self::Card {
+                dataset: DatasetArgs { dir, name },
+                action,
+                accept_mapping,
+                accept_misfit,
+            } => {
+                card::run_card_action(
+                    &dir.open()?,
+                    name.as_str(),
+                    &action,
+                    accept_mapping,
+                    &accept_misfit,
+                )
+                .await
             }
             Self::List(ListingArgs { dir, output }) => list::list(&dir.open()?, output).await,
         }

@@ -456,7 +456,7 @@ mod tests {
         AddArgs::new(&dir, "d", path, 4.0).run().await.unwrap();
         let storage = dir.storage().await.unwrap();
         let rows = storage.datasets().await.unwrap();
-        card::publish_text(&dir, &storage, &rows[0], CARD).await.unwrap();
+        card::publish_text(&dir, &storage, &rows[0], CARD, Default::default()).await.unwrap();
         let open = async |period: &str, date: Option<&str>, confirm| {
             let (open, date) = (vec![period.parse().unwrap()], date.map(str::to_owned));
             let action = PeriodAction { open, date, confirm, ..PeriodAction::default() };
@@ -498,7 +498,7 @@ mod tests {
             open("2020", None, false).await.unwrap();
             let published = fit::published_card(&storage, "d").await.unwrap().unwrap();
             assert_eq!(period::list(&published.periods), "..2019,2020");
-            card::publish_text(&dir, &storage, &rows[0], CARD).await.unwrap();
+            card::publish_text(&dir, &storage, &rows[0], CARD, Default::default()).await.unwrap();
         }
         assert_eq!(storage.ledger_entries().await.unwrap().len(), 4);
         assert_eq!(fit::published_card(&storage, "d").await.unwrap().unwrap().periods.len(), 2);

@@ -87,6 +87,9 @@ pub(super) fn inherit_table_location(
     if let (Some(true), None) = (stored.exact_identifiers(), parsed.exact_identifiers()) {
         keys.insert("exact_identifiers".to_owned(), true.into());
     }
+    if let (Some(unit), None) = (stored.timedeltas(), parsed.timedeltas()) {
+        keys.insert("timedeltas".to_owned(), toml::Value::try_from(unit)?);
+    }
     let Some(rule) = stored.key_rule().filter(|_| parsed.key_rule().is_none()) else {
         return merge_file_settings(new, keys);
     };

@@ -218,7 +218,7 @@ mod tests {
         let text = "title = 't'\ndescription = 'd'\ncontact = { name = 'n', email = 'n@a.example' }\n\
                     terms = { permission = 'GRU' }\n";
         let row = storage.datasets().await.unwrap().remove(1);
-        card::publish_text(&dir, &storage, &row, text).await.unwrap();
+        card::publish_text(&dir, &storage, &row, text, Default::default()).await.unwrap();
         let to_person = async |column| {
             change(&dir, "a", ProtectedUnit::Person, column)
                 .await

@@ -22,7 +22,7 @@ use super::Steps;
 use super::dataset::AddedDataset;
 use super::interview::Interview;
 use crate::commands::dataset::card::{self, codebook, descriptions, draft_path};
-use crate::commands::dataset::fit::{self, Comparison, Confirmation};
+use crate::commands::dataset::fit::{self, Confirmation};
 use crate::commands::support::context::find_dataset;
 use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
@@ -38,6 +38,11 @@ const ROWS_SEARCHED_FOR_LISTS: usize = 50_000;
 const CODES_WITH_DOTS: &str = "codes with dots";
 
 impl Steps {
+    /// Returns the ways in which the operator can accept that a table does not fit its card.
+    pub(super) fn acceptance(&self) -> card::Acceptance<'_> {
+        card::Acceptance { named: &self.answers.accept_misfit, terminal: self.terminal }
+    }
+
     /// Creates a card for a dataset that has none. Publishes `--card` if it is given; otherwise keeps a draft, which is
     /// published only if the user confirms.
     pub(super) async fn publish_or_draft(
@@ -54,9 +59,11 @@ impl Steps {
             // A card must name the person column, so that researchers need not know it.
             let added = person
                 .filter(|_| Codebook::from_toml(&text).is_ok_and(|card| card.person.is_none()));
-            let Some(person) = added else { return card::publish(dir, &storage, &row, file).await };
+            let Some(person) = added else {
+                return card::publish(dir, &storage, &row, file, self.acceptance()).await;
+            };
             let text = with_person_line(Some(person), text.trim_start_matches('\u{feff}'));
-            let published = card::publish_text(dir, &storage, &row, &text).await;
+            let published = card::publish_text(dir, &storage, &row, &text, self.acceptance()).await;
             return published.with_context(|| format!("{}: nothing was published", file.display()));
         }
         let draft = draft_path(dir, &row.name);
@@ -75,21 +82,13 @@ impl Steps {
         let Some(terminal) = self.terminal else { return Ok(()) };
         let text = tributary_files::read_text(&draft)?;
         if let Ok(described) = Codebook::from_toml(&text) {
-            let comparison = Comparison {
-                path: Path::new(&row.path),
-                source: &row.source,
-                codebook: &described,
-                hidden: &fit::hidden_columns(&described),
-                asks_for_person: true,
-                decides_card: true,
-            };
-            let agreement =
-                comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
-            fit::store_edits(dir, &row, &agreement.edits).await?;
+            let confirmation = Confirmation::new(self.answers.accept_mapping, self.terminal);
+            fit::map_to_card(dir, &row, &described, confirmation).await?;
         }
         say!("\n{text}");
         while terminal.confirm(&format!("Publish {} to all researchers", draft.display()), false)? {
-            match card::publish(dir, &storage, &load_row().await?, &draft).await {
+            match card::publish(dir, &storage, &load_row().await?, &draft, self.acceptance()).await
+            {
                 Ok(()) => break,
                 Err(error) => {
                     say!("{error:#}\nCorrect the file in another window, or answer no.")

@@ -5,9 +5,10 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use toml::Table;
 use tributary_catalogue::{Codebook, Purpose, SharedCodebook};
+use tributary_data::mapping::identities::{KeyRule, Repeats};
 use tributary_messages::{note, say, warning};
 
 use super::Steps;
@@ -21,6 +22,7 @@ use crate::commands::dataset::card::{self, codebook, own_rules};
 use crate::commands::dataset::disclosure;
 use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
 use crate::commands::dataset::identifiers;
+use crate::commands::dataset::key::{self, KeyedDataset, parse_repeats};
 use crate::commands::dataset::unit;
 use crate::commands::peers::roster::CheckedRoster;
 use crate::commands::support::context::find_dataset;
@@ -97,12 +99,11 @@ impl Steps {
                 comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
         }
         check_folder(table, target, &agreement)?;
-        if agreement.is_pending {
-            let command = match shared {
-                Some((_, file)) => codebook::accept_command(dir, name, file),
-                None => format!("{} --accept-mapping", fit::propose_command(dir, name)),
-            };
-            say!("To apply it after the set-up, run `{command}`");
+        if let Some((_, file)) = shared.as_ref().filter(|_| !agreement.pending_columns.is_empty()) {
+            say!(
+                "To apply it after the set-up, run `{}`",
+                codebook::accept_command(dir, name, file)
+            );
         }
         let described_person = own.person.as_deref().or(target.person.as_deref());
         let choice = self.choose_unit(dir, table, described_person, &mut agreement).await?;
@@ -151,6 +152,11 @@ impl Steps {
         if !is_extended {
             self.write_policy(dir, persons).await?;
         }
+        let key =
+            own.key.clone().or_else(|| target.key.clone()).filter(|_| choice.person.is_none());
+        if !is_published {
+            self.settle_repeats(dir, name, key.as_deref()).await?;
+        }
         let datasets = storage.datasets().await?;
         let row = find_dataset(&datasets, name)?;
         // Publishing a card gives this warning too.
@@ -159,7 +165,7 @@ impl Steps {
         }
         match &card {
             Some(NewCard::Confirmed(text)) => {
-                card::publish_from_codebook(dir, &storage, row, text, target)
+                card::publish_from_codebook(dir, &storage, row, text, target, self.acceptance())
                     .await
                     .context("no card was published")?;
             }
@@ -174,11 +180,40 @@ impl Steps {
         shared.iter().try_for_each(|(shared, _)| codebook::save_adopted(dir, name, shared))?;
         Ok(AddedDataset {
             name: name.clone(),
-            key: own.key.clone().or_else(|| target.key.clone()).filter(|_| choice.person.is_none()),
+            key,
             had_card: *is_published,
             person: choice.person,
             has_codebook_card: card.is_some(),
         })
+    }
+
+    /// Stores what rows with the same `key` mean, which must be known before a card is published if the table has such rows.
+    async fn settle_repeats(
+        &mut self,
+        dir: &DataDir,
+        name: &str,
+        key: Option<&str>,
+    ) -> anyhow::Result<()> {
+        let dataset = KeyedDataset::load(dir, name).await?;
+        let Some((key, rows)) = dataset.find_unstated_repeats(key)? else { return Ok(()) };
+        let (repeats, order) = match (&self.answers.repeats, self.terminal) {
+            (Some(repeats), _) => (parse_repeats(repeats)?, self.answers.order.clone()),
+            (None, Some(terminal)) => dataset.ask_repeats(&key, terminal)?,
+            (None, None) => bail!(
+                "{rows} rows repeat the key {key} of another row, so no card was published. If only the last row with a key \
+                 should count, give --repeats versions --confirm-key. If such rows are separate records, give --repeats separate"
+            ),
+        };
+        if repeats == Repeats::Versions && !self.answers.confirm_key {
+            let is_confirmed =
+                self.terminal.map(|terminal| key::ask_confirmation(&key, terminal)).transpose()?;
+            ensure!(
+                is_confirmed == Some(true),
+                "versions need a key that never changes (--confirm-key). Otherwise, export only the last version of each record"
+            );
+            self.answers.confirm_key = true;
+        }
+        dataset.store_repeats(KeyRule { column: key, repeats, order }).await
     }
 
     async fn find_descriptions(&self, dir: &DataDir, name: &str) -> anyhow::Result<Descriptions> {

@@ -56,6 +56,10 @@ pub(super) struct Answers {
     /// something about the records.
     #[arg(long)]
     pub(super) accept_mapping: bool,
+    /// Publish the card although the table does not fit it in this respect, as with a deliberate top-code. NAME is the column
+    /// or the problem's code that the refusal names. Repeat the option for several.
+    #[arg(long, value_name = "NAME")]
+    pub(super) accept_misfit: Vec<String>,
     /// The column that identifies a person, if a person can have several rows. The budget then protects persons. If
     /// left out, it is the `person` of the codebook or the card.
     #[arg(long, value_name = "COLUMN")]
@@ -67,8 +71,8 @@ pub(super) struct Answers {
     /// codebook or the card, or the name of each file in a folder. Jobs then need less noise; see `dataset key`.
     #[arg(long)]
     pub(super) confirm_key: bool,
-    /// What rows with the same confirmed key are: `versions` of one record, of which only the last counts, or `separate`
-    /// records.
+    /// What rows with the same key are: `separate` records, or `versions` of one record, of which only the last counts. The
+    /// latter needs --confirm-key.
     #[arg(long, value_name = "MEANING", value_parser = crate::commands::dataset::key::REPEATS)]
     pub(super) repeats: Option<String>,
     /// The column whose greatest number or date marks the last version. If left out, the last row of the last file is the last
@@ -189,6 +193,7 @@ impl Answers {
             codebook: merge_path(self.codebook, file.codebook),
             no_codebook: self.no_codebook || file.no_codebook,
             accept_mapping: self.accept_mapping || file.accept_mapping,
+            accept_misfit: [self.accept_misfit, file.accept_misfit].concat(),
             no_person: self.no_person || (file.no_person && self.person.is_none()),
             person: self.person.or(file.person.filter(|_| !self.no_person)),
             confirm_key: self.confirm_key || file.confirm_key,

@@ -47,6 +47,7 @@ impl ChosenTable {
     ) -> anyhow::Result<Self> {
         if self.registered.is_none() {
             self.source = folder::describe(&self.path, self.source, described, terminal)
+                .and_then(|source| format_detection::read_time_spans_by_card(&self.path, source))
                 .and_then(|source| format_detection::preview(&self.path, source))
                 .with_context(|| format!("{} could not be registered", self.path.display()))?;
         }

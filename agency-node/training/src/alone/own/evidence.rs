@@ -9,6 +9,10 @@ use crate::numerics::target::sigmoid;
 /// The number of cases from which the regression alone decides. Their rate then has a relative error of about a third.
 pub const ENOUGH_CASES: usize = 10;
 
+/// From this probability on, the shared model expects a record to be a case of a class. Smaller ones add up to many cases even
+/// where there is none.
+const CONFIDENT: f32 = 0.9;
+
 /// The floor of probabilities, which keeps their logarithms finite.
 const MIN_PROBABILITY: f32 = 1e-20;
 
@@ -53,7 +57,8 @@ fn count_rarer_answer(labels: impl Iterator<Item = u32>) -> f32 {
 }
 
 /// Counts for each class the cases of all classes that are at most as frequent, or the cases that the shared model expects of
-/// them if those are more. Many rare classes together show how the agency codes, and so does the absence of a common one.
+/// them if those are more. Many rare classes together show how the agency codes. A class without any case has no evidence,
+/// because the agency may only not have seen one yet.
 fn count_for_classes<'a>(
     classes: usize,
     records: impl Iterator<Item = (&'a [f32], u32)>,
@@ -63,14 +68,18 @@ fn count_for_classes<'a>(
         if let Some(count) = cases.get_mut(label as usize) {
             *count += 1;
         }
-        expected.iter_mut().zip(to_probabilities(logits)).for_each(|(sum, share)| *sum += share);
+        let confident = expected
+            .iter_mut()
+            .zip(to_probabilities(logits))
+            .filter(|(_, share)| *share >= CONFIDENT);
+        confident.for_each(|(sum, share)| *sum += share);
     }
     let count_up_to = |most: usize| {
         let rare = || cases.iter().zip(&expected).filter(move |(count, _)| **count <= most);
         let observed: usize = rare().map(|(count, _)| count).sum();
         rare().map(|(_, expected)| expected).sum::<f32>().max(observed as f32)
     };
-    let totals = Vec::from_iter((0..ENOUGH_CASES).map(count_up_to));
+    let totals = Vec::from_iter(std::iter::once(0.0).chain((1..ENOUGH_CASES).map(count_up_to)));
     cases.iter().map(|count| totals.get(*count).copied().unwrap_or(*count as f32)).collect()
 }
 

@@ -282,7 +282,7 @@ fn few_cases_keep_the_shared_rate_and_ranking_at_any_weight() {
 }
 
 #[test]
-fn a_rare_class_without_cases_keeps_its_risk_but_a_common_one_does_not() {
+fn a_class_without_cases_keeps_its_risk() {
     let label = r#"{"targets": [{"column": "a", "classes": ["x", "y", "z"]}]}"#;
     let common: fn(u32) -> &'static str = |number| if number % 7 < 3 { "x" } else { "y" };
     for weight in [0.01, 1.0] {
@@ -295,6 +295,6 @@ fn a_rare_class_without_cases_keeps_its_risk_but_a_common_one_does_not() {
         }
         let (_, _, predicted) =
             adapt_to_rare_label((label, "z", common), |_| vec![0.0; 3], (0, weight));
-        assert!(predicted.chunks(3).all(|row| row[2] < 0.15));
+        assert!(predicted.chunks(3).all(|row| (row[2] - 1.0 / 3.0).abs() < 0.05), "{predicted:?}");
     }
 }

@@ -170,7 +170,11 @@ fn find_unit(time: &Quantity, schema: &Schema) -> Option<TimeUnit> {
     let column = schema.column(&time.column).ok()?;
     let stated = match column.kind {
         ColumnKind::Date { .. } => TimeUnit::Days,
-        _ => TimeUnit::from_str(column.card.number.as_ref()?.unit.trim(), true).ok()?,
+        _ => {
+            let seconds =
+                tributary_value::time_unit::seconds_in(&column.card.number.as_ref()?.unit)?;
+            *TimeUnit::value_variants().iter().find(|unit| 60 * unit.minutes() == seconds)?
+        }
     };
     let days =
         time.operations.iter().try_fold(stated.days(), |days, operation| match *operation {

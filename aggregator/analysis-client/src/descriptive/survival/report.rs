@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use serde_json::json;
+use tributary_analysis_rounds::account::{Change, Fate, Item};
 use tributary_analysis_rounds::descriptive::{
     CELLS_PER_INTERVAL, Factor, MAX_NOISY_INTERVALS, Survival,
 };
@@ -111,6 +112,13 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
         figure: estimates.figure(),
         warnings: estimates.warnings(&totals),
         notes: describe_persons(&outcome.context).into_iter().collect(),
+        // Curves that end before the time's upper bound censor the later times anyway.
+        harmless: Vec::from_iter(
+            estimates
+                .clamped
+                .is_none()
+                .then(|| Item::new(Fate::Changed(Change::Clamped), Some(&survival.time))),
+        ),
         ..Report::default()
     })
 }
@@ -231,7 +239,7 @@ impl<'a> Estimates<'a> {
             ends: ends.to_vec(),
             withholds_coarse,
             clamped,
-            log_rank_test: test,
+            log_rank_test: test.filter(|_| !is_test_fragile),
             is_test_fragile,
             is_step,
             labelled_times,
@@ -386,7 +394,8 @@ impl<'a> Estimates<'a> {
         if self.curves.is_empty() {
             warnings.push("There is no curve, because no record passes the filter and has all the needed values.".to_owned());
         }
-        if self.log_rank_test.is_none() && self.shown_curves().count() > 1 {
+        if self.log_rank_test.is_none() && !self.is_test_fragile && self.shown_curves().count() > 1
+        {
             warnings.push("There is no log-rank test, because too few events occurred while two groups were at risk.".to_owned());
         }
         if let Some(count) = totals.unaccounted.filter(|count| *count > 0.0) {
@@ -426,7 +435,7 @@ impl<'a> Estimates<'a> {
             ))
         };
         let test = self.is_test_fragile.then(|| {
-            "The log-rank test may be significant only because the groups are censored at different times within the \
+            "The log-rank test is withheld: it may be significant only because the groups are censored at different times within the \
              intervals. Use shorter intervals, or an --until before the first group's follow-up ends."
                 .to_owned()
         });

@@ -82,7 +82,7 @@ fn interval_coverage_and_log_rank_false_positive_rate_are_nominal_under_noise() 
                 covered +=
                     u32::from(point.is_some_and(|point| covers(point, (-0.04_f64 * time).exp())));
             }
-            rejected += u32::from(json["log_rank"]["p_value"].as_f64().unwrap() < 0.05);
+            rejected += u32::from(json["log_rank"]["p_value"].as_f64().is_some_and(|p| p < 0.05));
         }
         let (coverage, false_positive_rate) =
             (f64::from(covered) / f64::from(4 * REPEATS), f64::from(rejected) / f64::from(REPEATS));
@@ -229,18 +229,18 @@ fn a_curve_is_not_extrapolated_beyond_the_end_of_follow_up() {
 }
 
 #[test]
-fn a_log_rank_test_warns_if_unequal_follow_up_within_an_interval_could_explain_it() {
+fn a_log_rank_test_is_omitted_if_unequal_follow_up_within_an_interval_could_explain_it() {
     // Both arms have the same hazard, which is zero until time 35.
     let rows = draw_cohort([40.0, 36.0], |random| 35.0 - random.uniform().ln() / 0.04);
     let test = |grid: &[&str], rows: &[Row]| {
         let options = [&["Surv(time, event) ~ arm"], grid].concat();
         let report = analyse(&options, rows, 1.0, &mut Random(5)).unwrap();
         let warns = report.warnings.iter().any(|warning| warning.starts_with("The log-rank"));
-        [report.json["log_rank"]["p_value"].as_f64().unwrap() < 0.01, warns]
+        (report.json["log_rank"]["p_value"].as_f64().map(|p| p < 0.01), warns)
     };
-    assert_eq!(test(&["--every", "10"], &rows), [true, true]);
-    assert_eq!(test(&["--every", "10", "--until", "36"], &rows), [false, false]);
-    assert_eq!(test(&["--every", "4"], &remissions().repeat(20)), [true, false]);
+    assert_eq!(test(&["--every", "10"], &rows), (None, true));
+    assert_eq!(test(&["--every", "10", "--until", "36"], &rows), (Some(false), false));
+    assert_eq!(test(&["--every", "4"], &remissions().repeat(20)), (Some(true), false));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use serde_json::json;
+use tributary_analysis_rounds::account::{Change, Fate, Item};
 use tributary_analysis_rounds::descriptive::{Characteristic, Summary};
 use tributary_analysis_rounds::distributions::Z_95;
 use tributary_analysis_rounds::{Context, VariableKind};
@@ -88,6 +89,7 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         figure: None,
         warnings: warnings(withheld, &totals),
         notes: describe_persons(&outcome.context).into_iter().collect(),
+        harmless: list_harmless_changes(summary, outcome),
         ..Report::default()
     };
     super::balance::add_to(&mut report, summary, outcome, &statistics)?;
@@ -327,6 +329,26 @@ fn describe_withheld(statistics: &Table1Statistics) -> Vec<String> {
 }
 
 /// Returns the table's warnings, which begin with those about `withheld` statistics.
+/// Returns the changes that the table shows as the level `(other)`, and those that `--clip` has asked for.
+fn list_harmless_changes(summary: &Summary, outcome: &Outcome) -> Vec<Item> {
+    let harmless = |characteristic: &Characteristic| match characteristic {
+        Characteristic::Category(factor) => {
+            let is_group = summary.groups.iter().any(|group| group.column == factor.column);
+            (!is_group).then(|| Item::new(Fate::Changed(Change::Unlisted), Some(&factor.column)))
+        }
+        Characteristic::Number { column, min, max } => {
+            let variable =
+                outcome.context.variables.iter().find(|variable| variable.name == *column)?;
+            let VariableKind::Number { min: lowest, max: highest } = variable.kind else {
+                return None;
+            };
+            let is_clipped = *min > lowest || *max < highest;
+            is_clipped.then(|| Item::new(Fate::Changed(Change::Clamped), Some(column)))
+        }
+    };
+    summary.characteristics.iter().filter_map(harmless).collect()
+}
+
 fn warnings(withheld: Vec<String>, totals: &Totals) -> Vec<String> {
     let mut warnings = withheld;
     if !warnings.is_empty() && totals.noise > 0.0 {

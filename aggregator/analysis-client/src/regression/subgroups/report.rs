@@ -86,6 +86,9 @@ pub(crate) fn report(
             warnings
         }),
         notes,
+        doubts: remarks(&groups, |group| {
+            group.report.iter().flat_map(|report| report.doubts.clone()).collect()
+        }),
         limits: remarks(&groups, |group| {
             group.report.iter().flat_map(|report| report.limits.clone()).collect()
         }),

@@ -1,8 +1,6 @@
 //! `tributary regress`, `survival`, `table1` and `synthesize`: statistical analyses at the agencies that have a
 //! dataset.
 
-use std::collections::BTreeSet;
-
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use tributary_analysis_client::{
     AnalysisOutput, AnalysisQuery, LocalQuestion, Options, Outcome, Report, Request,
@@ -57,7 +55,9 @@ impl<R: Args + Request> RemoteAnalysis<R> {
             Some(request) => self.analyse(&AnalysisQuery::new(request, &self.options)?).await?,
             None => self.fetch_earlier_result(self.job.as_deref().unwrap_or_default()).await?,
         };
-        output.print(self.options.output.0, self.options.svg.as_deref())
+        output
+            .deliver(self.options.show_withheld)?
+            .print(self.options.output.0, self.options.svg.as_deref())
     }
 
     async fn analyse(&self, question: &AnalysisQuery<'_>) -> anyhow::Result<AnalysisOutput> {
@@ -87,7 +87,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
             project,
             agencies,
         };
-        let prepared_query =
+        let mut prepared_query =
             driver::prepare_query(&mut ask::Backend::new(&mut client), &request, &entries).await?;
         prepared_query.remarks.iter().for_each(|remark| note!("query_plan", "{remark}").emit());
         // A study, a project or a policy may have left out agencies, whose cards then no longer count.
@@ -98,10 +98,8 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         };
         if self.options.plan {
             let mut schema = schema_of(&prepared_query.eligible_agencies());
-            let connected = prepared_query.connected_agencies();
+            let connected = ask::foresee_agencies(&mut prepared_query);
             let (spec, plan) = (prepared_query.job(&connected)?, prepared_query.plan(&connected)?);
-            ask::report_omitted_agencies(&prepared_query, &connected, &mut BTreeSet::new());
-            ask::warn_of_few_agencies(connected.len());
             schema.agencies.retain(|(name, _)| connected.contains(name));
             let query =
                 spec.query.as_ref().ok_or_else(|| anyhow::anyhow!("the job contains no query"))?;
@@ -109,6 +107,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
             let report = output.report.with_cautions(card_warnings(&spec, &entries));
             return Ok(AnalysisOutput { report, ..output });
         }
+        ask::check_cards(&prepared_query, &entries, self.options.show_withheld)?;
         let wait = QueryWait::start(&self.target, self.wait);
         let QueryOutcome { answer: verified_answer, is_stored, eligible, omitted } =
             ask::run_query(&mut client, &wait, &request, prepared_query, self.remote.again).await?;
@@ -174,11 +173,9 @@ pub(super) fn finish(
             "{error:#}\nThe sums are stored as job {job}, so repeating the request uses no further privacy budget"
         )
     })?;
-    let mut report =
+    let report =
         outcome.account_for_rows(report).with_cautions(verified_answer.warnings(catalogue));
-    if let Some(query) = &verified_answer.spec().query {
-        report = report.with_derived(query);
-    }
+    let mut report = verified_answer.judge(report, outcome, catalogue);
     let is_new = omitted.is_some();
     let coverage = verified_answer.coverage(omitted.unwrap_or_default(), catalogue);
     let agency_count = is_new.then(|| coverage.total());

@@ -5,7 +5,9 @@ use std::process::exit;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use tributary_analysis_client::describe_way_out;
 use tributary_arguments::Wait;
+use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::planning::selection::OmittedAgency;
 use tributary_control_plane::projects::ProjectStatus;
@@ -14,12 +16,13 @@ use tributary_control_plane::query::driver::{
 };
 use tributary_control_plane::query::{
     PreparedQuery, ProgressMessages, QueryRefusal, RECONNECT_GRACE, VerifiedAnswer, WaitOutcome,
-    few_agencies_warning,
+    card_doubts, few_agencies_warning,
 };
 use tributary_control_plane::studies::StudyStatus;
 use tributary_daemon::process::ErrorCode;
 use tributary_daemon::waiting::TimedOut;
 use tributary_job::JobSpec;
+use tributary_messages::withheld::{self, Withheld};
 use tributary_messages::{note, say};
 
 use crate::client::{Client, note_default_project};
@@ -263,8 +266,30 @@ pub(super) async fn await_answer(
     bail!(outcome.error_code().error(problem))
 }
 
+/// Refuses a query whose result would be withheld because of the dataset cards, before it costs anything.
+pub(super) fn check_cards(
+    prepared_query: &PreparedQuery,
+    catalogue: &[Entry],
+    show_withheld: bool,
+) -> Result<(), Withheld> {
+    // A stored answer may exist even if too few agencies are connected for a new job.
+    let spec = prepared_query.job(&prepared_query.connected_agencies()).ok();
+    let doubts = spec.map(|spec| card_doubts(&spec, catalogue)).unwrap_or_default();
+    let way_out = format!("Nothing was charged. {}", describe_way_out(None));
+    withheld::decide(&doubts, show_withheld, &way_out).map(|_| ())
+}
+
+/// Leaves out the agencies whose published limits exclude a query, as its submission would, and returns the others.
+pub(super) fn foresee_agencies(prepared_query: &mut PreparedQuery) -> Vec<String> {
+    while prepared_query.leave_out_refusing() {}
+    let connected = prepared_query.connected_agencies();
+    report_omitted_agencies(prepared_query, &connected, &mut BTreeSet::new());
+    warn_of_few_agencies(connected.len());
+    connected
+}
+
 /// Prints each omitted agency with the reason, unless that note was printed before.
-pub(super) fn report_omitted_agencies(
+fn report_omitted_agencies(
     prepared_query: &PreparedQuery,
     agencies: &[String],
     printed_notes: &mut BTreeSet<String>,
@@ -278,7 +303,7 @@ pub(super) fn report_omitted_agencies(
 }
 
 /// Warns if the query has fewer agencies than most agencies' policies require.
-pub(super) fn warn_of_few_agencies(agencies: usize) {
+fn warn_of_few_agencies(agencies: usize) {
     few_agencies_warning(agencies).iter().for_each(|why| note!("few_agencies", "{why}").emit());
 }
 

@@ -7,12 +7,12 @@ mod analysis;
 mod ask;
 mod question;
 
-use std::collections::BTreeSet;
 use std::time::Instant;
 
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 use tributary_analysis_client::{
     AnswerFormat, Epsilon, LocalQuestion, OutputFormat, QueryArgs, SqlQuery, answer_as_markdown,
+    describe_way_out, mark_answer,
 };
 use tributary_arguments::Wait;
 use tributary_control_plane::catalogue::Entry;
@@ -22,6 +22,7 @@ use tributary_control_plane::query::{
     AnswerContent, Noise, VerifiedAnswer, card_warnings, person_column,
 };
 use tributary_job::query::Person;
+use tributary_messages::withheld::{self, Delivery};
 use tributary_messages::{note, say, warning};
 use tributary_sql::report::{self, Report};
 use tributary_sql::show;
@@ -89,14 +90,12 @@ impl Query {
             SqlQuery::parse(self.sql.as_deref().unwrap_or_default(), &self.options.derive)?;
         let entries = find_current_entries(&mut client, parsed_query.parsed.table()).await?;
         let request = self.request(&parsed_query, noise, &entries)?;
-        let prepared_query =
+        let mut prepared_query =
             driver::prepare_query(&mut ask::Backend::new(&mut client), &request, &entries).await?;
         prepared_query.remarks.iter().for_each(|remark| note!("query_plan", "{remark}").emit());
-        let connected = prepared_query.connected_agencies();
         if self.options.plan {
+            let connected = ask::foresee_agencies(&mut prepared_query);
             let forecast = prepared_query.forecast(&connected)?;
-            ask::report_omitted_agencies(&prepared_query, &connected, &mut BTreeSet::new());
-            ask::warn_of_few_agencies(connected.len());
             let warnings = card_warnings(&prepared_query.job(&connected)?, &entries);
             warn(&warnings);
             match self.options.output.0 {
@@ -107,6 +106,7 @@ impl Query {
             }
             return Ok(());
         }
+        ask::check_cards(&prepared_query, &entries, self.options.show_withheld)?;
         let outcome =
             ask::run_query(&mut client, &wait, &request, prepared_query, self.remote.again).await?;
         let QueryOutcome { answer: verified_answer, is_stored, omitted, .. } = outcome;
@@ -143,15 +143,14 @@ impl Query {
     ) -> anyhow::Result<QueryRequest<'a>> {
         let records = self.options.records_per_person;
         let mut person = self.options.person.clone();
-        if records > 1 && person.is_none() {
-            let problem =
-                "--records-per-person needs --person, because the cards name no person column";
-            person = Some(
-                person_column(parsed_query.parsed.table(), entries)
-                    .ok_or_else(|| anyhow!(problem))?,
+        if records.is_some() && person.is_none() {
+            person = person_column(parsed_query.parsed.table(), entries);
+            ensure!(
+                person.is_some() || records == Some(1),
+                "--records-per-person needs --person, because the cards name no person column"
             );
         }
-        let person = person.map(|column| Person { column, records });
+        let person = person.map(|column| Person::new(column, records));
         let (study, project) = (self.remote.study.as_deref(), self.remote.project.as_deref());
         let agencies = self.remote.roster.to_choice();
         Ok(QueryRequest { query: parsed_query, noise, person, study, project, agencies })
@@ -176,8 +175,15 @@ impl Query {
             return analysis::finish(verified_answer, omitted, suffix, catalogue, |outcome| {
                 analysis::stored_report(outcome, verified_answer, catalogue)
             })?
+            .deliver(self.options.show_withheld)?
             .print(format, None);
         };
+        let (doubts, way_out) = (
+            verified_answer.doubt_answer(answer, catalogue),
+            describe_way_out(Some(&verified_answer.job)),
+        );
+        let delivery = withheld::decide(&doubts, self.options.show_withheld, &way_out)?;
+        let answer = &mark_answer(answer, delivery);
         let is_new = omitted.is_some();
         let coverage = verified_answer.coverage(omitted.unwrap_or_default(), catalogue);
         let agency_count = is_new.then(|| coverage.total());
@@ -195,7 +201,8 @@ impl Query {
             )
             .emit(),
         }
-        let warnings = verified_answer.warnings(catalogue);
+        let mut warnings = verified_answer.warnings(catalogue);
+        warnings.extend((delivery == Delivery::Marked).then(|| withheld::MARK.to_owned()));
         warn(&warnings);
         note!("coverage", "{}", coverage.describe()).emit();
         let row_summary = answer.row_summary();

@@ -43,8 +43,7 @@ fn count_query(groups: Vec<Key>) -> (QuerySpec, Answer) {
     let answer = Answer {
         columns: outputs.iter().map(|one| one.name.clone()).collect(),
         rows,
-        row_account: None,
-        method_warnings: Vec::new(),
+        ..Answer::default()
     };
     let selection =
         Selection { columns: outputs, having: None, order: Vec::new(), limit: None, offset: 0 };

@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 use tributary_analysis_client::{AnalysisOutput, Outcome, Report};
-use tributary_control_plane::query::VerifiedAnswer;
 use tributary_render::message;
 use tributary_sql::show;
 
@@ -26,7 +25,7 @@ pub fn file(
     name: &str,
 ) -> Option<(&'static str, String)> {
     let mut report =
-        build_report(&loaded.verified, outcome).ok()?.with_cautions(loaded.warnings.clone());
+        loaded.report.as_ref()?.as_ref().ok()?.clone().with_cautions(loaded.warnings.clone());
     loaded.coverage.add_to_json(&mut report.json);
     match name {
         "result.csv" => Some(("text/csv; charset=utf-8", show::csv_rows(&report.csv))),
@@ -43,9 +42,8 @@ pub fn file(
 }
 
 /// Returns two pieces of markup: the result (warnings, plot and tables), and the download links.
-pub fn result(verified: &VerifiedAnswer, outcome: &Outcome) -> (Markup, Markup) {
-    let job = &verified.job;
-    let report = match build_report(verified, outcome) {
+pub fn result(job: &str, report: &anyhow::Result<Report>, outcome: &Outcome) -> (Markup, Markup) {
+    let report = match report {
         Ok(report) => report,
         Err(error) => {
             // Rows that were left out may be the reason why there is no result.
@@ -73,9 +71,4 @@ pub fn result(verified: &VerifiedAnswer, outcome: &Outcome) -> (Markup, Markup) 
         }
     };
     (figures, links)
-}
-
-/// Returns the report with the job's derived variables, which a stored fit needs.
-fn build_report(verified: &VerifiedAnswer, outcome: &Outcome) -> anyhow::Result<Report> {
-    Ok(verified.spec().query.iter().fold(outcome.report()?, Report::with_derived))
 }

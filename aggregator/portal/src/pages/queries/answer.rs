@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, Query};
+use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
 use tributary_control_plane::catalogue::{self, Entry};
@@ -13,6 +14,7 @@ use tributary_control_plane::query::{
     AnswerContent, ProgressMessages, RECONNECT_GRACE, WaitOutcome,
 };
 use tributary_control_plane::unix_now;
+use tributary_messages::withheld::Withheld;
 use tributary_render::message;
 use tributary_store::JobState;
 
@@ -85,6 +87,13 @@ pub async fn file(
     }
     let entries = catalogue::all(&visitor.view()).await?;
     let loaded = load_answer(&visitor, job, &entries).await?;
+    if let Some(withheld) = &loaded.withheld {
+        return Err(ErrorPage::with_content(
+            StatusCode::CONFLICT,
+            "There is no answer",
+            explain(withheld),
+        ));
+    }
     let file = match &loaded.verified.content {
         AnswerContent::Table(answer) => {
             wanted.and_then(|wanted| wanted.render_content(&loaded, answer))
@@ -104,11 +113,17 @@ pub async fn render_answer(
     job: StoredJob,
     entries: &[Entry],
 ) -> Result<Markup, ErrorPage> {
-    let LoadedAnswer { verified, cost, warnings, coverage } =
+    let LoadedAnswer { verified, cost, mut warnings, coverage, report, withheld } =
         load_answer(visitor, job, entries).await?;
-    let (figures, files) = match &verified.content {
-        AnswerContent::Table(answer) => rendering::answer(&verified, answer),
-        AnswerContent::Analysis(outcome) => analysis::result(&verified, outcome),
+    let (figures, files) = match (&withheld, &verified.content, &report) {
+        (None, AnswerContent::Table(answer), _) => rendering::answer(&verified, answer),
+        (None, AnswerContent::Analysis(outcome), Some(report)) => {
+            analysis::result(&verified.job, report, outcome)
+        }
+        _ => {
+            warnings.clear();
+            (withheld.as_ref().map(explain).unwrap_or_default(), Markup::default())
+        }
     };
     let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
     let (agencies, attempts) = (verified.describe_agencies(None), verified.failed_attempts() + 1);
@@ -123,6 +138,11 @@ pub async fn render_answer(
             (files)
         }
     })
+}
+
+/// Renders the reasons for which a result is withheld.
+fn explain(withheld: &Withheld) -> Markup {
+    html! { @for line in withheld.lines() { p.problem { (message(&line)) } } }
 }
 
 /// Renders the button that repeats a query, if the visitor may submit one.

@@ -251,6 +251,12 @@ fn form(
         hint: "Ask the contact on the dataset card for the column's name.",
         value: &input.person,
     };
+    let row_limit = Field {
+        name: "records_per_person",
+        label: "Most rows of one person",
+        hint: "A person's further rows are left out. Twice this number doubles the noise.",
+        value: &input.records_per_person,
+    };
     html! {
         // This form changes nothing, so it needs no CSRF token.
         form action="/ask#costs" {
@@ -261,6 +267,9 @@ fn form(
             (field_with_error(noise, problem("noise"), |field| field.text_input()))
             @if !input.person.is_empty() || problem("person").is_some() {
                 (field_with_error(person, problem("person"), |field| field.text_input()))
+            }
+            @if !input.records_per_person.is_empty() || problem("records_per_person").is_some() {
+                (field_with_error(row_limit, problem("records_per_person"), |field| field.text_input()))
             }
             (scope)
             @if !own_studies.is_empty() || !input.study.is_empty() {
@@ -314,12 +323,14 @@ fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
 
 /// Renders a query's cost and the submit button.
 fn costs(new_query: &NewQuery, form_values: &QueryForm, csrf_token: &str) -> Markup {
-    let QueryForm { sql, within, noise, person, study, agencies, .. } = form_values;
+    let QueryForm { sql, within, noise, person, records_per_person, study, agencies, .. } =
+        form_values;
     let fields = [
         ("sql", sql),
         ("within", within),
         ("noise", noise),
         ("person", person),
+        ("records_per_person", records_per_person),
         ("study", study),
         ("agencies", agencies),
     ];

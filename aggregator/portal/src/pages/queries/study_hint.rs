@@ -30,12 +30,22 @@ pub fn before_submission(
     let requiring_study = requiring_study.map(|entry| entry.report.agency.to_string());
     let requiring_study: Vec<String> =
         requiring_study.filter(|agency| spec.agencies.contains(agency)).collect();
-    let QueryForm { sql, within, noise, person, project, agencies, periods, .. } = form_values;
+    let QueryForm {
+        sql,
+        within,
+        noise,
+        person,
+        records_per_person,
+        project,
+        agencies,
+        periods,
+        ..
+    } = form_values;
     let hint = if let Some(study) = query_form::covering_study(&approved, form_values, entries) {
         html! {
             p { "Your study " (link(study)) " covers this query (" (study.summary()) "). Under the study, the query needs no further approval." }
             form action="/ask#costs" {
-                @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("project", project), ("agencies", agencies), ("periods", periods), ("study", &study.hash)] {
+                @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("records_per_person", records_per_person), ("project", project), ("agencies", agencies), ("periods", periods), ("study", &study.hash)] {
                     input type="hidden" name=(name) value=(value);
                 }
                 button type="submit" { "Use this study" }

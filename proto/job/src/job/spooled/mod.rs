@@ -181,12 +181,15 @@ impl Job {
         summands: Summands,
         scratch: &Scratch,
     ) -> io::Result<SpooledState> {
-        // The counts are the sum's last two values, which may lie in different chunks.
+        // The counts are the sum's last values, which may lie in different chunks.
         let mut last = Vec::new();
         for chunk in sum.pieces().rev().take(2) {
             last.splice(
                 ..0,
-                operation.decode_range(&chunk, chunk.len().saturating_sub(2)..chunk.len()),
+                operation.decode_range(
+                    &chunk,
+                    chunk.len().saturating_sub(operation.counts_at_end())..chunk.len(),
+                ),
             );
         }
         let round = self.round(operation, &state.outline, &last, summands);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use tributary_secagg::{Digest, Hasher};
 
-use super::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
+use super::sections::{CENTRING_SUMS, LABEL_WATCHES, RECOUNTS, ROW_COUNTS};
 use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums};
 use crate::manifest::JobHash;
 
@@ -101,7 +101,7 @@ impl ModelState {
     }
 
     /// Encodes the short values that follow the model-sized vectors: the normalisation, the clip factor, the row counts,
-    /// the centring sums, the recounts, the fairness or analysis sums, and the evaluation history.
+    /// the centring sums, the recounts, the label watches, the fairness or analysis sums, and the evaluation history.
     pub(crate) fn short_values(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for values in [&self.normalisation.mean, &self.normalisation.inverse_sd] {
@@ -113,6 +113,7 @@ impl ModelState {
         ROW_COUNTS.encode_into(self.row_counts.as_deref(), &mut out);
         CENTRING_SUMS.encode_into(self.centring_sums.as_deref(), &mut out);
         RECOUNTS.encode_into(self.recounts.as_deref(), &mut out);
+        LABEL_WATCHES.encode_into(self.label_watches.as_deref(), &mut out);
         if let Some(sums) = &self.kept_sums {
             group_sums::encode_into(sums, &mut out);
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use std::ops::Range;
 
-use self::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
+use self::sections::{CENTRING_SUMS, LABEL_WATCHES, RECOUNTS, ROW_COUNTS};
 use crate::arithmetic::power;
 use crate::family::layout::ParameterLayout;
 use crate::model::history::{Evaluations, TAG};
@@ -49,6 +49,8 @@ pub struct ModelState {
     pub centring_sums: Option<Vec<i64>>,
     /// What the training rounds have counted so far; absent before the first, and in jobs without `training.recount`.
     pub recounts: Option<Vec<i64>>,
+    /// What those counts say about the labels of each of several targets; absent as `recounts` is, and with one target.
+    pub label_watches: Option<Vec<i64>>,
     /// The second model that evaluations score, which no round changes; empty without one.
     /// [`Plan::compared_model`](crate::Plan::compared_model) reads it.
     pub compared: Arc<[f32]>,
@@ -177,6 +179,7 @@ impl ModelState {
             row_counts: None,
             centring_sums: None,
             recounts: None,
+            label_watches: None,
             compared: Arc::default(),
         }
     }
@@ -365,9 +368,10 @@ impl ModelState {
         let expected = fixed_len(parameters, adam || scaffold, features);
         let length_error = || StateError(format!("{} bytes, expected {expected}", bytes.len()));
         let (bytes, rest) = bytes.split_at_checked(expected).ok_or_else(length_error)?;
-        // Six optional sections follow: the clip factor, which has no tag, and then the row counts, the centring sums,
-        // the recounts, the stored sums and the evaluations, which each begin with an 8-byte tag.
-        let tags = [TAG, group_sums::TAG, ROW_COUNTS.0, CENTRING_SUMS.0, RECOUNTS.0];
+        // Seven optional sections follow: the clip factor, which has no tag, and then the row counts, the centring sums,
+        // the recounts, the label watches, the stored sums and the evaluations, which each begin with an 8-byte tag.
+        let tags =
+            [TAG, group_sums::TAG, ROW_COUNTS.0, CENTRING_SUMS.0, RECOUNTS.0, LABEL_WATCHES.0];
         let (clip_factor, rest) = match rest.split_first_chunk() {
             Some((factor, rest)) if !tags.contains(&factor) => {
                 (Some(f64::from_le_bytes(*factor)), rest)
@@ -380,6 +384,7 @@ impl ModelState {
         let (row_counts, rest) = ROW_COUNTS.decode(rest).ok_or_else(length_error)?;
         let (centring_sums, rest) = CENTRING_SUMS.decode(rest).ok_or_else(length_error)?;
         let (recounts, rest) = RECOUNTS.decode(rest).ok_or_else(length_error)?;
+        let (label_watches, rest) = LABEL_WATCHES.decode(rest).ok_or_else(length_error)?;
         let (kept_sums, rest) = if rest.starts_with(group_sums::TAG) {
             group_sums::decode(rest, stored_sum_lengths).map(|(sums, rest)| (Some(sums), rest))
         } else {
@@ -422,6 +427,7 @@ impl ModelState {
             row_counts,
             centring_sums,
             recounts,
+            label_watches,
             compared: Arc::default(),
         })
     }

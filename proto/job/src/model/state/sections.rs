@@ -14,6 +14,9 @@ pub(crate) const CENTRING_SUMS: Section = Section(b"TRBMEAN1");
 /// The counts of privacy units from training rounds.
 pub(crate) const RECOUNTS: Section = Section(b"TRBUNIT1");
 
+/// The evidence that targets have lost their labels.
+pub(crate) const LABEL_WATCHES: Section = Section(b"TRBLABL1");
+
 impl Section {
     /// Appends the canonical little-endian encoding of a list, if there is one: the tag, the length, and the values.
     pub(crate) fn encode_into(self, values: Option<&[i64]>, out: &mut Vec<u8>) {

@@ -1,6 +1,8 @@
 //! Reads the count of privacy units from a training round's sum, and decides what a job does and says when it collapses.
 //! The statistical test is in [`crate::model::recounts`].
 
+mod labels;
+
 use tributary_analysis_rounds::account::Fate;
 use tributary_dp::Unit;
 
@@ -23,17 +25,25 @@ const MIN_CHANGE_DEVIATIONS: f64 = 5.0;
 const EVALUATION_DEVIATIONS: f64 = 3.1;
 
 /// Records the round's count in `next`, and returns whether the rest of the sum is to be applied. If not, `next` is
-/// complete. Only the last two values of the round's sum are read, unless it is `unrotated`.
+/// complete. Only the counts at the end of the round's sum are read, unless it is `unrotated`.
 pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) -> bool {
     let Round { plan, operation, state, sum, survivors, .. } = *round;
     let Some(planned) = &operation.recount else { return true };
-    let value = match unrotated {
-        Some(values) => values.get(planned.index).copied(),
-        None => sum
-            .iter()
-            .nth_back(usize::from(operation.count_scale().is_some()))
-            .map(|value| *value as f64),
+    let counted = |from_end: usize| {
+        let value = match unrotated {
+            Some(values) => values.get(planned.index + planned.targets - from_end).copied(),
+            None => {
+                let after = usize::from(operation.count_scale().is_some());
+                sum.iter().nth_back(after + from_end).map(|value| *value as f64)
+            }
+        };
+        value.unwrap_or(0.0) / operation.scale()
     };
+    if planned.targets > 0 {
+        let per_label = planned.label_weight() * planned.clip_norm;
+        let counts = Vec::from_iter((1..=planned.targets).rev().map(|at| counted(at) / per_label));
+        labels::watch(round, &counts, operation.noise_in_units(survivors) / per_label, next);
+    }
     let (rate, share) = (operation.sampling_rate(), 1.0 - operation.holdout);
     let test = plan.collapse_test();
     let first = first_count(round, test.split_variance).unwrap_or_default();
@@ -47,7 +57,7 @@ pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut Mod
     let noise = operation.noise_in_units(survivors) / divisor;
     let count = Recount {
         round: state.completed + 1,
-        units: value.unwrap_or(0.0) / operation.scale() / divisor,
+        units: counted(0) / divisor,
         absent: planned.max_absent_units(survivors, units),
         variance: noise * noise + units * (1.0 - rate) / (rate * share),
     };

@@ -17,6 +17,7 @@ use super::super::caller::Link;
 use super::super::node::derive_seed;
 use super::agency::{Agency, Draws};
 use crate::error::SimulationError;
+use crate::tables::data::load_records;
 use crate::{parallel, trainers};
 
 /// The task of computing one agency's vector in an attempt.
@@ -229,7 +230,12 @@ pub fn load_tables(
     let (names, assets) = (&setup.job.agencies, setup.data.assets());
     let _tokenizers = TokenizerCache::enable();
     let read = |name: &String| {
-        let read = Dataset::load_csv(&setup.data.train(name), &setup.job.data, &assets);
+        let read = load_records(
+            &setup.data.train(name),
+            &setup.job.data,
+            &assets,
+            setup.job.only_evaluates(),
+        );
         read.map_err(|e| SimulationError::Data(format!("{name}: {e}")))
     };
     let on_progress = |count| {

@@ -229,7 +229,12 @@ impl TableFormat {
         let mut columns = found.codebook.columns;
         let spares_rows =
             |column: &ColumnCard| self.skip_rows.is_some() && column.category.is_some();
-        columns.retain(|_, column| CardRules::changes_cells(column) || spares_rows(column));
+        let limits_codes = |column: &ColumnCard| {
+            column.codes.as_ref().is_some_and(|codes| codes.names_valid_codes())
+        };
+        columns.retain(|_, column| {
+            CardRules::changes_cells(column) || spares_rows(column) || limits_codes(column)
+        });
         let fallback = self.card.into_iter().flat_map(|card| card.columns);
         columns.extend(fallback.filter(|(name, _)| !own.describes(name)));
         let card = (!columns.is_empty()).then(|| Codebook { columns, ..Codebook::default() });
@@ -309,7 +314,7 @@ impl TableFormat {
             ("encoding", self.encoding.clone()),
             ("delimiter", self.delimiter.map(String::from)),
             ("timezone", self.timezone.clone()),
-            ("timedeltas", self.reads_days().then(|| "days".to_owned())),
+            ("timedeltas", self.timedeltas_setting()),
         ] {
             text += &setting
                 .map_or(String::new(), |setting| format!("{name} = {}\n", Value::from(setting)));

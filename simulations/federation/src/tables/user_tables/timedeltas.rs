@@ -9,6 +9,7 @@ use std::path::Path;
 use tributary_data::card_file::find_card;
 use tributary_data::source::{ReadOptions, Timedeltas, column_key, table_files, timedelta_columns};
 use tributary_decisions::{Decision, Topic};
+use tributary_value::time_unit::seconds_in;
 
 use super::TableFormat;
 use crate::error::SimulationError;
@@ -59,8 +60,19 @@ impl TableFormat {
         }
     }
 
-    pub(super) fn reads_days(&self) -> bool {
-        self.timedeltas == Some(Timedeltas::Days)
+    /// Reads time spans in the units that the table's card states, as a node does, unless the settings name a unit.
+    #[must_use]
+    pub(crate) fn or_timedeltas_by_card(self) -> Self {
+        Self { timedeltas: self.timedeltas.or(Some(Timedeltas::Card)), ..self }
+    }
+
+    /// Returns the mapping's setting for time spans.
+    pub(super) fn timedeltas_setting(&self) -> Option<String> {
+        match self.timedeltas? {
+            Timedeltas::Stored => None,
+            Timedeltas::Days => Some("days".to_owned()),
+            Timedeltas::Card => Some("card".to_owned()),
+        }
     }
 
     fn find_timedeltas(&self, table: &Path) -> BTreeMap<String, BTreeSet<i64>> {
@@ -71,14 +83,19 @@ impl TableFormat {
     }
 }
 
-/// Returns one of `columns` whose bounds or values the table's card states. An invalid card is reported when its table is read.
+/// Returns one of `columns` whose bounds or values the table's card states, and not in days.
+/// An invalid card is reported when its table is read.
 fn find_described(table: &Path, columns: &BTreeSet<String>) -> Option<String> {
     if columns.is_empty() {
         return None;
     }
     let card = find_card(table).ok()??.codebook;
-    let is_described =
-        |name: &&String| card.column(name).is_some_and(|(_, own)| own.has_type() && !own.hidden);
+    let is_described = |name: &&String| {
+        card.column(name).is_some_and(|(_, own)| {
+            let unit = own.number.as_ref().and_then(|number| seconds_in(&number.unit));
+            own.has_type() && !own.hidden && unit != seconds_in("days")
+        })
+    };
     columns.iter().find(is_described).cloned()
 }
 

@@ -14,13 +14,13 @@ use toml::Value;
 use tributary_analysis_client::evaluation::{
     Candidate, Compared, EvaluateArgs, EvaluatedDataset, Evaluation, FinishedJob, PlannedJob,
 };
-use tributary_data::{Dataset, TokenizerCache};
+use tributary_data::TokenizerCache;
 use tributary_drafting::{default_delta, sanitise_name};
 use tributary_evidence::replay::Replay;
 use tributary_federation::conditions::base_release::BaseRelease;
 use tributary_federation::query::LocalFiles;
 use tributary_federation::rounds::{self, Setup};
-use tributary_federation::tables::data::{DataDir, declared_records};
+use tributary_federation::tables::data::{DataDir, declared_records, load_records};
 use tributary_federation::tables::partition::TestRecords;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::WrittenJob;
@@ -160,8 +160,17 @@ impl Simulation {
         }
         let (mut declared, mut units) = (Vec::new(), 0);
         for agency in &scenario.job.agencies {
-            let table = Dataset::load_csv(&data.train(agency), &scenario.job.data, &data.assets());
+            let table = load_records(&data.train(agency), &scenario.job.data, &data.assets(), true);
             let table = table.with_context(|| format!("agency {agency}"))?;
+            let account = table.row_account(&scenario.job.data, false);
+            anyhow::ensure!(
+                !table.is_empty(),
+                "agency {agency} has no row that the model can score. {}",
+                account.summary()
+            );
+            if !account.left_out.is_empty() {
+                note!("row_account", "{agency}: {}", account.summary()).emit();
+            }
             let records = declared_records(&table, scenario.job.privacy.mode);
             declared.push(records);
             units += table.persons().map_or(records, |persons| persons.len() as u64);

@@ -24,7 +24,6 @@ use ::parquet::basic::Compression;
 use ::parquet::column::reader::ColumnReader;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
-use tributary_value::calendar::SECONDS_PER_DAY;
 
 use self::arrow_schema::ArrowSchema;
 pub use self::card::{EMBEDDED_CARD_KEY, embedded_card};
@@ -34,7 +33,7 @@ use self::lists::{ListReader, column_name, first_leaves};
 use self::objects::{Field, put_objects};
 pub use self::parts::{ParquetFolder, parquet_parts};
 use self::tensors::TensorType;
-pub use self::timedeltas::{Timedeltas, timedelta_columns};
+pub use self::timedeltas::{SpanUnits, Timedeltas, timedelta_columns};
 pub(crate) use self::values::widen_f32;
 use self::values::{ColumnClass, Kind, Values};
 use crate::error::DataError;
@@ -69,7 +68,7 @@ pub struct ParquetTable {
     zone: Zone,
     /// The column types that were stored when the dataset was registered.
     stored_types: ColumnTypes,
-    /// The columns of time spans that are converted to days, each with its number of ticks in a second.
+    /// The columns of time spans that are converted, each with the number of ticks in its unit.
     timedeltas: Vec<(String, i64)>,
 }
 
@@ -97,8 +96,8 @@ enum Conversion {
     ToWhole,
     /// Integers to dates, parsed with this format.
     ToDates(ColumnFormat),
-    /// Time spans to days, which have this many ticks.
-    TicksToDays(f64),
+    /// Time spans to a unit that has this many ticks.
+    TicksToUnit(f64),
 }
 
 /// 2^63, the smallest positive floating-point number that does not fit in an `i64`.
@@ -117,9 +116,9 @@ impl Column {
         match &self.conversion {
             None => {}
             Some(Conversion::ToDates(format)) => format.apply_in_zone(row, cell, zone),
-            Some(Conversion::TicksToDays(ticks_per_day)) => {
+            Some(Conversion::TicksToUnit(ticks_per_unit)) => {
                 if let Number::Finite(ticks) = row.number(cell) {
-                    row.set_real(cell, ticks / ticks_per_day);
+                    row.set_real(cell, ticks / ticks_per_unit);
                 }
             }
             Some(Conversion::ToWhole) => {
@@ -176,15 +175,18 @@ impl ParquetTable {
         Self { zone, ..self }
     }
 
-    /// Sets the unit in which time spans are read.
-    pub fn with_timedeltas(self, unit: Timedeltas) -> Self {
-        let timedeltas = match unit {
-            Timedeltas::Stored => Vec::new(),
-            Timedeltas::Days => {
-                ArrowSchema::from_metadata(self.reader.metadata().file_metadata()).durations()
-            }
+    /// Sets the units in which time spans are read.
+    pub fn with_timedeltas(self, units: &SpanUnits) -> Self {
+        if *units == SpanUnits::default() {
+            return self;
+        }
+        let durations =
+            ArrowSchema::from_metadata(self.reader.metadata().file_metadata()).durations();
+        let in_unit = |(name, ticks): (String, i64)| {
+            let ticks_per_unit = ticks * i64::from(units.seconds_of(&name)?);
+            Some((name, ticks_per_unit))
         };
-        Self { timedeltas, ..self }
+        Self { timedeltas: durations.into_iter().filter_map(in_unit).collect(), ..self }
     }
 
     /// Sets the column types that were stored at registration.
@@ -235,10 +237,9 @@ impl ParquetTable {
         let stored = self.stored_types.get(&descriptor.path().string());
         let field = Field::new(self.reader.metadata().file_metadata().schema_descr(), leaf, cell);
         let timedelta = self.timedeltas.iter().find(|(own, _)| *own == column_name(&descriptor));
-        let to_days =
-            timedelta.map(|(_, ticks)| Conversion::TicksToDays((ticks * SECONDS_PER_DAY) as f64));
+        let to_unit = timedelta.map(|(_, ticks)| Conversion::TicksToUnit(*ticks as f64));
         let conversion = match (stored, ColumnClass::from_descriptor(&descriptor)) {
-            _ if to_days.is_some() => to_days,
+            _ if to_unit.is_some() => to_unit,
             _ if field.is_some() => Some(Conversion::ToWhole),
             (Some(ColumnType::Whole), ColumnClass::Cells(Some(ColumnType::Numbers))) => {
                 Some(Conversion::ToWhole)

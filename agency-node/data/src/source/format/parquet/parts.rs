@@ -18,7 +18,7 @@ use super::{ParquetTable, open_part, with_part_path};
 use crate::error::DataError;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
-use crate::source::{Batch, ColumnTypes, Notes, ReadOptions, Structure, Table, Timedeltas, Zone};
+use crate::source::{Batch, ColumnTypes, Notes, ReadOptions, SpanUnits, Structure, Table, Zone};
 
 /// The file name extensions of Parquet files.
 const EXTENSIONS: [&str; 3] = ["parquet", "pq", "parq"];
@@ -53,7 +53,7 @@ pub struct ParquetFolder {
     /// whether a job is refused.
     accepts_any_column: bool,
     zone: Zone,
-    timedeltas: Timedeltas,
+    timedeltas: SpanUnits,
     /// The column types that were stored at registration.
     stored_types: ColumnTypes,
     selected: Vec<String>,
@@ -173,7 +173,7 @@ impl ParquetFolder {
             columns,
             accepts_any_column: options.is_registered && options.folder_columns.is_none(),
             zone: options.zone.clone(),
-            timedeltas: options.timedeltas,
+            timedeltas: options.timedeltas.clone(),
             stored_types: options.types.clone(),
             selected: Vec::new(),
             open: None,
@@ -188,7 +188,7 @@ impl ParquetFolder {
     /// Opens a file for reading the selected columns. Also returns, for each of them, whether the file provides it.
     fn open_file(&self, part: &Part) -> Result<(ParquetTable, Vec<bool>), DataError> {
         let table =
-            open_part(&part.path)?.in_zone(self.zone.clone()).with_timedeltas(self.timedeltas);
+            open_part(&part.path)?.in_zone(self.zone.clone()).with_timedeltas(&self.timedeltas);
         let (mut table, mut file_columns) =
             (table.with_stored_types(self.stored_types.clone()), self.selected.clone());
         let available = table.retain_available(&mut file_columns);

@@ -11,16 +11,35 @@ use serde::{Deserialize, Serialize};
 
 use super::ParquetTable;
 use super::arrow_schema::ArrowSchema;
+use crate::source::column_key;
 
 /// The unit in which time spans are read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Timedeltas {
-    /// The unit of each file. This is the default, because existing jobs and cards state their bounds in it.
+    /// The unit of each file.
     #[default]
     Stored,
     /// Days with a fraction, as in data frames and workbooks.
     Days,
+    /// The `unit` that the dataset card states for each column. A node stores this setting when it registers a table.
+    Card,
+}
+
+/// The units in which the time spans of a table are read, in seconds. A column without one keeps its stored numbers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SpanUnits {
+    /// The unit of all columns.
+    pub all: Option<u32>,
+    /// The units of single columns, by [`column_key`].
+    pub by_column: BTreeMap<String, u32>,
+}
+
+impl SpanUnits {
+    /// Returns the unit of a column.
+    pub fn seconds_of(&self, column: &str) -> Option<u32> {
+        self.all.or_else(|| self.by_column.get(&column_key(column)).copied())
+    }
 }
 
 impl FromStr for Timedeltas {
@@ -30,7 +49,8 @@ impl FromStr for Timedeltas {
         match text {
             "stored" => Ok(Self::Stored),
             "days" => Ok(Self::Days),
-            _ => Err("expected `days` or `stored`"),
+            "card" => Ok(Self::Card),
+            _ => Err("expected `days`, `card` or `stored`"),
         }
     }
 }

@@ -127,6 +127,13 @@ impl AddArgs {
         let described = codebook::received(&dir, name.as_str()).unwrap_or_default();
         let mut source = super::folder::describe(&path, source, &described, None)
             .with_context(failure_context)?;
+        // A dataset that was registered without a unit for its time spans keeps its reading rules.
+        let lacks_unit =
+            |old: &DatasetRow| old.records().is_ok_and(|old| old.mapping().timedeltas().is_none());
+        if !registered.iter().any(|old| old.name == name.as_str() && lacks_unit(old)) {
+            source = format_detection::read_time_spans_by_card(&path, source)
+                .with_context(failure_context)?;
+        }
         let unit = match &budget {
             BudgetSource::SharedWith(other) => {
                 format_detection::protected_unit(&dir, other).await?
@@ -399,7 +406,7 @@ mod tests {
                 .map(|(n, rows)| declared_count_warning("d", n, rows)),
             [None, None, None]
         );
-        assert!(declared_count_warning("d", 27, 27_000).unwrap().contains("may be clipped"));
+        assert!(declared_count_warning("d", 27, 27_000).unwrap().contains("outgrows the room"));
         assert!(declared_count_warning("d", 50_000_000, 10).unwrap().contains("has 10 rows"));
     }
 

@@ -18,7 +18,6 @@ use super::own_rules;
 use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
 use crate::commands::dataset::unit;
 use crate::commands::support::context::find_dataset;
-use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
 pub(crate) use crate::datasets::codebooks::read;
 use crate::datasets::codebooks::{self, FOLDER};
@@ -116,7 +115,14 @@ pub(crate) fn merge(
     }
     let is_present = |key: &String| !absent.iter().any(|name| column_key(name) == column_key(key));
     let key = own.key.clone().or_else(|| shared.key.clone().filter(is_present));
-    Codebook { person: own.person.clone(), key, columns, ..Codebook::default() }
+    let max_records_per_person = shared.max_records_per_person.max(own.max_records_per_person);
+    Codebook {
+        person: own.person.clone(),
+        max_records_per_person,
+        key,
+        columns,
+        ..Codebook::default()
+    }
 }
 
 /// Names the person column, hides it unless it is described, and hides the undescribed sources of hidden columns.
@@ -126,6 +132,7 @@ pub(crate) fn with_person(
     records: &Records,
 ) -> anyhow::Result<Codebook> {
     codebook.person = person.map(str::to_owned);
+    codebook.max_records_per_person.take_if(|_| person.is_none());
     if let Some(person) = person.filter(|person| codebook.column(person).is_none()) {
         codebook.columns.insert(person.to_owned(), hidden());
     }
@@ -153,6 +160,7 @@ pub(crate) fn hidden() -> ColumnCard {
 /// Returns the text of a card with these descriptions in place of its own.
 pub(crate) fn card_text(mut card: Table, codebook: &Codebook) -> anyhow::Result<String> {
     card.remove("person");
+    card.remove("max_records_per_person");
     card.remove("key");
     card.remove("columns");
     card.extend(Table::try_from(codebook)?);
@@ -244,8 +252,9 @@ pub(crate) async fn adopt(
     row: &DatasetRow,
     file: &Path,
     accepts_mapping: bool,
+    acceptance: super::Acceptance<'_>,
 ) -> anyhow::Result<()> {
-    let (name, shared, terminal) = (&row.name, read(file)?, Terminal::open());
+    let (name, shared, terminal) = (&row.name, read(file)?, acceptance.terminal);
     let storage = dir.storage_unchecked().await?;
     let published = fit::published_card(&storage, name).await?;
     let own = published.as_ref().map(|card| card.codebook()).unwrap_or_default();
@@ -286,7 +295,8 @@ pub(crate) async fn adopt(
     let text = card_text(published.to_toml()?.parse()?, &columns)?;
     let datasets = storage.datasets().await?;
     let row = find_dataset(&datasets, name)?;
-    let published = super::publish_from_codebook(dir, &storage, row, &text, &shared.codebook).await;
+    let published =
+        super::publish_from_codebook(dir, &storage, row, &text, &shared.codebook, acceptance).await;
     published.context("nothing was published")?;
     let dating = |codebook: &Codebook| (codebook.first_entry.clone(), codebook.calendar);
     if shared.codebook.first_entry.is_some() && dating(&shared.codebook) != dating(&earlier) {

@@ -1,10 +1,11 @@
 //! The `tributary node dataset card` command, which manages a dataset's public description.
 //!
-//! A person writes the card. The table is read to check that the columns exist, to show the agency the values that do
-//! not fit, and to warn about bounds that equal a column's smallest or largest value, which the card would disclose.
+//! A person writes the card. The table is read to check that it fits the card (`misfits`),
+//! and to warn about bounds that equal a column's smallest or largest value, which the card would disclose.
 
 pub(crate) mod codebook;
 pub(crate) mod descriptions;
+pub(crate) mod misfits;
 pub(crate) mod own_rules;
 mod template;
 
@@ -21,12 +22,14 @@ use tributary_profile::conformance::{self, Conformance};
 use tributary_settings::SettingError;
 use tributary_settings::nearest::nearest;
 
+pub(crate) use self::misfits::{Acceptance, Draft};
 pub(crate) use self::template::toml_key;
 use super::exposure::exposure_warnings;
 use super::{confirmed_key, fit};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::dataset::disclosure;
 use crate::commands::support::context::{self, command_event};
+use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
 use crate::datasets::records::Records;
 use crate::engine::Now;
@@ -61,16 +64,25 @@ pub(super) async fn run_card_action(
     name: &str,
     action: &CardAction,
     accepts_mapping: bool,
+    accepted_misfits: &[String],
 ) -> anyhow::Result<()> {
     // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
     let storage = dir.storage_unchecked().await?;
     let datasets = storage.datasets().await?;
     let row = context::find_dataset(&datasets, name)?;
+    let acceptance = Acceptance { named: accepted_misfits, terminal: Terminal::open() };
     if let Some(file) = &action.set {
-        return publish(dir, &storage, row, file).await;
+        let described =
+            tributary_files::read_text(file).ok().and_then(|text| Codebook::from_toml(&text).ok());
+        if let Some(described) = described.filter(|_| accepts_mapping) {
+            fit::map_to_card(dir, row, &described, fit::Confirmation::Given).await?;
+        }
+        let datasets = storage.datasets().await?;
+        return publish(dir, &storage, context::find_dataset(&datasets, name)?, file, acceptance)
+            .await;
     }
     if let Some(file) = &action.codebook {
-        return codebook::adopt(dir, row, file, accepts_mapping).await;
+        return codebook::adopt(dir, row, file, accepts_mapping, acceptance).await;
     }
     if action.new {
         print!("{}{}", template::introduction(name), card_template(row)?);
@@ -105,10 +117,11 @@ pub(crate) async fn publish(
     storage: &Storage,
     row: &DatasetRow,
     file: &Path,
+    acceptance: Acceptance<'_>,
 ) -> anyhow::Result<()> {
     let text = std::fs::read_to_string(file)
         .with_context(|| format!("reading the card {}", file.display()))?;
-    let draft = prepare(dir, storage, row, &text).await;
+    let draft = prepare(dir, storage, row, &text, acceptance).await;
     let draft = draft.with_context(|| format!("{}: nothing was published", file.display()))?;
     publish_draft(dir, storage, draft).await
 }
@@ -119,8 +132,9 @@ pub(crate) async fn publish_text(
     storage: &Storage,
     row: &DatasetRow,
     text: &str,
+    acceptance: Acceptance<'_>,
 ) -> anyhow::Result<()> {
-    publish_draft(dir, storage, prepare(dir, storage, row, text).await?).await
+    publish_draft(dir, storage, prepare(dir, storage, row, text, acceptance).await?).await
 }
 
 /// Like [`publish_text`], without the warning that a bound may come from the records if the `shared` codebook gave it.
@@ -130,8 +144,9 @@ pub(crate) async fn publish_from_codebook(
     row: &DatasetRow,
     text: &str,
     shared: &Codebook,
+    acceptance: Acceptance<'_>,
 ) -> anyhow::Result<()> {
-    let draft = prepare(dir, storage, row, text).await?;
+    let draft = prepare(dir, storage, row, text, acceptance).await?;
     let mut warnings = exposure_warnings(&draft.card, &records(row)?)?;
     if let Some(conformance) = &draft.conformance {
         warnings.extend(extreme_bound_warnings(&draft.card, conformance, shared));
@@ -149,9 +164,11 @@ async fn prepare(
     storage: &Storage,
     row: &DatasetRow,
     text: &str,
+    acceptance: Acceptance<'_>,
 ) -> anyhow::Result<Draft> {
     let (now, _) = context::read_clock(storage).await?;
-    draft_card(text, card_facts(dir, storage, row, &now).await?, row)
+    let draft = draft_card(text, card_facts(dir, storage, row, &now).await?, row)?;
+    misfits::admit(dir, storage, row, draft, acceptance).await
 }
 
 async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow::Result<()> {
@@ -176,16 +193,6 @@ async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow
         );
     }
     Ok(())
-}
-
-/// A card that can be published.
-pub(crate) struct Draft {
-    /// The card.
-    pub(crate) card: DatasetCard,
-    /// Warnings to consider before publishing.
-    pub(crate) warnings: Vec<String>,
-    /// How the table fits the card, unless the card names no column.
-    pub(crate) conformance: Option<Conformance>,
 }
 
 /// Returns the fields of a dataset's next card that the node fills in, such as the declared record count and the card's
@@ -347,7 +354,7 @@ fn check_against_table(card: DatasetCard, records: &Records) -> anyhow::Result<D
         return Ok(Draft { card, warnings: Vec::new(), conformance: None });
     }
     let conformance = conformance::compare(records, &card.codebook())?;
-    // One record must not decide whether a card is published, so an unseen column is only a finding.
+    // Without a header, a column that no row has is an empty one.
     let mut absent = conformance.absent.clone();
     absent.retain(|name| !conformance.unseen.contains(name));
     if !absent.is_empty() {

@@ -97,9 +97,9 @@ mod tests {
         let card = async || published_card(&storage, "d").await.unwrap().unwrap();
         let apply = async |text: &str| {
             std::fs::write(&file, text).unwrap();
-            codebook::adopt(&dir, &row().await, &file, true).await
+            codebook::adopt(&dir, &row().await, &file, true, Default::default()).await
         };
-        publish_text(&dir, &storage, &row().await, CARD).await.unwrap();
+        publish_text(&dir, &storage, &row().await, CARD, Default::default()).await.unwrap();
         let own = card().await;
         apply(FIRST).await.unwrap();
         assert_eq!(card().await.columns, own.columns);

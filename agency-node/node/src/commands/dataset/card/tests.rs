@@ -38,7 +38,9 @@ async fn publish_file(root: &tempfile::TempDir, dir: &DataDir, text: &str) -> Re
     let file = root.path().join("card.toml");
     std::fs::write(&file, text).unwrap();
     let action = CardAction { set: Some(file), ..CardAction::default() };
-    run_card_action(dir, "d", &action, false).await.map_err(|error| format!("{error:#}"))
+    run_card_action(dir, "d", &action, false, Default::default())
+        .await
+        .map_err(|error| format!("{error:#}"))
 }
 
 async fn published_card(dir: &DataDir) -> Option<DatasetCard> {
@@ -56,14 +58,26 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
     publish_file(&root, &dir, &format!("{CARD}[columns.age]\nabout = \"Years\"\n")).await.unwrap();
     assert_eq!(published_card(&dir).await.unwrap().facts.version, 2);
     for show in [false, true] {
-        run_card_action(&dir, "d", &CardAction { show, ..CardAction::default() }, false)
-            .await
-            .unwrap();
+        run_card_action(
+            &dir,
+            "d",
+            &CardAction { show, ..CardAction::default() },
+            false,
+            Default::default(),
+        )
+        .await
+        .unwrap();
     }
     for _ in 0..2 {
-        run_card_action(&dir, "d", &CardAction { withdraw: true, ..CardAction::default() }, false)
-            .await
-            .unwrap();
+        run_card_action(
+            &dir,
+            "d",
+            &CardAction { withdraw: true, ..CardAction::default() },
+            false,
+            Default::default(),
+        )
+        .await
+        .unwrap();
         assert!(published_card(&dir).await.is_none());
     }
     publish_file(&root, &dir, CARD).await.unwrap();
@@ -75,7 +89,7 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
         "expected audit events for three publications and the first withdrawal"
     );
     assert!(
-        run_card_action(&dir, "e", &CardAction::default(), false)
+        run_card_action(&dir, "e", &CardAction::default(), false, Default::default())
             .await
             .unwrap_err()
             .to_string()
@@ -244,7 +258,8 @@ fn card_bound_equal_to_the_columns_minimum_or_maximum_gives_a_warning() {
 
 #[tokio::test]
 async fn card_that_reads_cells_differently_gives_a_new_version() {
-    let (root, dir) = node_with_table("age,sex\n-9,1\n90+,2\n40,1\n").await;
+    let (root, dir) =
+        node_with_table(&format!("age,sex\n-9,1\n90+,2\n{}", "40,1\n".repeat(30))).await;
     let storage = dir.storage().await.unwrap();
     let current = async || {
         let row = storage.datasets().await.unwrap().remove(0);
@@ -265,7 +280,7 @@ async fn card_that_reads_cells_differently_gives_a_new_version() {
     publish_file(&root, &dir, &rules.replace("120", "110")).await.unwrap();
     assert_eq!(current().await, with_rules);
     let withdraw = CardAction { withdraw: true, ..CardAction::default() };
-    run_card_action(&dir, "d", &withdraw, false).await.unwrap();
+    run_card_action(&dir, "d", &withdraw, false, Default::default()).await.unwrap();
     assert_eq!(current().await, without_card);
     let events =
         storage.audit_lines_with(&[crate::state::audit::DATASET_EVENT_MARKER]).await.unwrap();

@@ -165,7 +165,10 @@ pub(super) async fn propose(
 ) -> anyhow::Result<()> {
     let datasets = dir.storage_unchecked().await?.datasets().await?;
     let row = find_dataset(&datasets, name)?;
-    let codebook = require_card(dir, name).await?.codebook();
+    // A table that does not fit its codebook has no card yet.
+    let card = require_card(dir, name).await.map(|card| card.codebook());
+    let codebook =
+        card.or_else(|error| crate::datasets::codebooks::received(dir.path(), name).ok_or(error))?;
     let comparison = Comparison {
         path: Path::new(&row.path),
         source: &row.source,
@@ -197,6 +200,24 @@ pub(super) async fn propose(
         );
     }
     store_edits(dir, row, &edits).await
+}
+
+/// Maps a registered table to the columns of a card that is about to be published, as far as that is confirmed.
+pub(crate) async fn map_to_card(
+    dir: &DataDir,
+    row: &DatasetRow,
+    described: &Codebook,
+    confirmation: Confirmation,
+) -> anyhow::Result<()> {
+    let comparison = Comparison {
+        path: Path::new(&row.path),
+        source: &row.source,
+        codebook: described,
+        hidden: &hidden_columns(described),
+        asks_for_person: true,
+        decides_card: true,
+    };
+    store_edits(dir, row, &comparison.agree(confirmation)?.edits).await
 }
 
 /// Adds rules to the stored mapping of a registered dataset.

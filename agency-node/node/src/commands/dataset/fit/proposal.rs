@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::path::Path;
 
 use tributary_catalogue::Codebook;
-use tributary_messages::{say, warning};
+use tributary_messages::say;
 use tributary_profile::conformance::{
     self, Conformance, Renames, format_share, propose_codes, propose_renames, propose_values,
 };
@@ -91,11 +91,8 @@ impl Comparison<'_> {
         };
         disclosure::screen_renames(&mut renames, terminal);
         let mut agreement = self.confirm(&unmapped, &renames, confirmation)?;
-        let mut unseen = unmapped.unseen;
-        unseen.retain(|name| agreement.absent.contains(name));
-        if !disclosure::may_omit(&unseen, terminal)? {
-            agreement.absent.retain(|name| !unseen.contains(name));
-        }
+        // Without a header, a column that no row has counts as empty, which publishing the card reports.
+        agreement.absent.retain(|name| !unmapped.unseen.contains(name));
         agreement.pending_columns.retain(|name| agreement.absent.contains(name));
         Ok(agreement)
     }
@@ -122,10 +119,11 @@ impl Comparison<'_> {
                 return Ok(Agreement { questions, ..proposal.accept() });
             }
             Confirmation::Unavailable => {
-                warning!(
-                    "mapping_not_applied",
-                    "the table spells names or values differently from their description, so results will be \
-                     wrong or incomplete. This mapping corrects that, but is NOT applied without --accept-mapping:\n{}", proposal.edits.to_toml().trim_end()).emit();
+                say!(
+                    "The table spells names or values differently from their description. --accept-mapping applies this \
+                     mapping:\n{}",
+                    proposal.edits.to_toml().trim_end()
+                );
                 return Ok(Agreement {
                     is_pending: true,
                     pending_columns: proposal.edits.sources.into_keys().collect(),
@@ -136,7 +134,14 @@ impl Comparison<'_> {
         };
         loop {
             proposal.show();
-            let default = if proposal.questions.is_empty() { "yes" } else { "" };
+            // Enter is no consent to a column that matches by its values alone.
+            let is_guessed = |name: &String| {
+                renames.from_records.contains(name)
+                    && renames.sources.get(name) == proposal.edits.sources.get(name)
+            };
+            let is_certain =
+                proposal.questions.is_empty() && !proposal.edits.sources.keys().any(is_guessed);
+            let default = if is_certain { "yes" } else { "" };
             let question = "Use this mapping (yes, no, or corrections)";
             let answer = terminal.ask(question, default, |answer| {
                 Ok(match Terminal::parse_yes_or_no(answer) {
@@ -144,7 +149,7 @@ impl Comparison<'_> {
                     None => {
                         anyhow::ensure!(
                             !answer.is_empty(),
-                            "answer the open questions, or type yes or no"
+                            "type yes or no, or answer any open questions"
                         );
                         let corrections = corrections.with_line(answer, self.codebook)?;
                         Answer::Corrected(propose(&corrections)?, corrections)

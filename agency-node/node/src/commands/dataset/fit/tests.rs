@@ -26,7 +26,12 @@ async fn node_with(table: &str, mapping: &str, columns: &str) -> (tempfile::Temp
     std::fs::write(&path, table).unwrap();
     AddArgs::new(&dir, "d", path, 4.0).run_with(Some(mapping.to_owned())).await.unwrap();
     let (storage, text) = (dir.storage().await.unwrap(), format!("{FIELDS}{columns}"));
-    card::publish_text(&dir, &storage, &load_row(&dir).await, &text).await.unwrap();
+    // The card is not checked against the table, as if the table had been refreshed since.
+    let (row, now) = (load_row(&dir).await, context::now(&storage).await.unwrap());
+    let facts = card::card_facts(&dir, &storage, &row, &now).await.unwrap();
+    card::publish_card(&storage, &DatasetCard::from_toml(&text, facts).unwrap(), &now)
+        .await
+        .unwrap();
     (root, dir)
 }
 
@@ -100,7 +105,9 @@ async fn a_target_in_another_coding_system_is_named_except_in_the_log() {
     // A job that nobody has approved causes only the columns on the card to be read.
     assert!(examine("780.6;782.1").await.0.is_empty());
     let text = format!("{FIELDS}columns.y.codes = {{}}\n");
-    card::publish_text(&dir, &storage, &load_row(&dir).await, &text).await.unwrap();
+    card::publish_text(&dir, &storage, &load_row(&dir).await, &text, Default::default())
+        .await
+        .unwrap();
     let (problems, verdict) = examine("780.6;782.1").await;
     let [problem] = &problems[..] else { panic!("{problems:?}") };
     assert!(problem.effect.fails_checks() && problem.message.contains("780.6"), "{problem}");
@@ -148,7 +155,7 @@ async fn a_codebook_changes_neither_hidden_columns_nor_terms() {
     );
     SharedCodebook::from_toml(&text).unwrap();
     std::fs::write(&file, text).unwrap();
-    codebook::adopt(&dir, &load_row(&dir).await, &file, true).await.unwrap();
+    codebook::adopt(&dir, &load_row(&dir).await, &file, true, Default::default()).await.unwrap();
     let card = published_card(&dir.storage().await.unwrap(), "d").await.unwrap().unwrap();
     assert_eq!(Vec::from_iter(card.columns.keys()), ["age", "gender", "town", "ward"]);
     assert_eq!(hidden_columns(&card.codebook()), ["age", "gender"]);
@@ -156,7 +163,8 @@ async fn a_codebook_changes_neither_hidden_columns_nor_terms() {
 }
 
 #[tokio::test]
-async fn a_script_makes_the_same_card_with_and_without_one_record() {
+async fn one_record_changes_no_card_of_a_script_that_accepts_misfits() {
+    let acceptance = card::Acceptance { named: &["illness".to_owned()], terminal: None };
     let shared = "columns.age.number = { min = 0, max = 120 }\ncolumns.name.hidden = true\n\
                   columns.illness.category.values = ['healthy', 'leprosy']\n";
     let lines = "{\"age\": 30}\n{\"age\": 31}\n";
@@ -182,8 +190,8 @@ async fn a_script_makes_the_same_card_with_and_without_one_record() {
             std::fs::write(&codebook_file, shared).unwrap();
             AddArgs::new(&dir, "d", path, 4.0).run_with(None).await.unwrap();
             let (storage, row) = (dir.storage().await.unwrap(), load_row(&dir).await);
-            card::publish_text(&dir, &storage, &row, FIELDS).await.unwrap();
-            codebook::adopt(&dir, &row, &codebook_file, accepts_mapping).await.unwrap();
+            card::publish_text(&dir, &storage, &row, FIELDS, Default::default()).await.unwrap();
+            codebook::adopt(&dir, &row, &codebook_file, accepts_mapping, acceptance).await.unwrap();
             let card = published_card(&storage, "d").await.unwrap().unwrap();
             assert_eq!(
                 Vec::from_iter(card.columns.into_keys()).join(" "),

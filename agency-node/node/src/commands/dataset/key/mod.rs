@@ -12,6 +12,7 @@ mod tests;
 
 use anyhow::{Context, ensure};
 use tributary_catalogue::{Codebook, DatasetCard};
+use tributary_data::mapping::identities::KeyRule;
 use tributary_data::source::FILE_NAME;
 use tributary_job::Manifest;
 use tributary_messages::say;
@@ -79,6 +80,24 @@ impl KeyAction {
             dataset.state_exact_identifiers().await?;
             dataset = KeyedDataset::load(dir, name).await?;
         }
+        if let Some(repeats) =
+            self.repeats.as_ref().filter(|_| self.confirm && dataset.card.is_none())
+        {
+            // No card can be published while its repeated keys are unexplained, and a key is confirmed on the card.
+            let column =
+                dataset.identifier(self.column.as_deref()).context("name the key with --column")?;
+            dataset
+                .store_repeats(KeyRule {
+                    column,
+                    repeats: parse_repeats(repeats)?,
+                    order: self.order.clone(),
+                })
+                .await?;
+            println!(
+                "once {name} has a card, confirm its key with `tributary node dataset key {name} --confirm`"
+            );
+            return Ok(());
+        }
         if self.confirm {
             dataset.confirm(self.column.as_deref()).await?;
             dataset = KeyedDataset::load(dir, name).await?;
@@ -104,6 +123,16 @@ impl KeyAction {
         dataset.print_statement();
         Ok(())
     }
+}
+
+/// Asks whether the values of a key never change.
+pub(crate) fn ask_confirmation(key: &str, terminal: Terminal) -> anyhow::Result<bool> {
+    say!(
+        "\nIf each record keeps its {key} in every export, models get less noise for the same budget. If it can change, \
+         as a\nrow number or a new pseudonym does, jobs would reveal more than their epsilon states. If in doubt, answer no."
+    );
+    terminal
+        .confirm(&format!("Do you confirm that {key} never changes and is not a row number"), false)
 }
 
 /// A registered dataset, with the sources that can name its identifier.
@@ -148,14 +177,7 @@ impl<'a> KeyedDataset<'a> {
             );
             return Ok(());
         };
-        say!(
-            "\nIf each record keeps its {key} in every export, models get less noise for the same budget. If it can change, \
-             as a\nrow number or a new pseudonym does, jobs would reveal more than their epsilon states. If in doubt, answer no."
-        );
-        if terminal.confirm(
-            &format!("Do you confirm that {key} never changes and is not a row number"),
-            false,
-        )? {
+        if ask_confirmation(&key, terminal)? {
             self.confirm(Some(&key)).await?;
         }
         Ok(())

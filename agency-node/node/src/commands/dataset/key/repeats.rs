@@ -31,6 +31,31 @@ impl KeyedDataset<'_> {
             );
             return Ok(());
         };
+        let (repeats, order) = self.ask_repeats(key, terminal)?;
+        self.state_repeats(repeats, order).await
+    }
+
+    /// Returns the dataset's key with the number of rows that repeat another's, if there are any and nothing says what they mean.
+    /// `described` is the key that the agency's card file or the codebook names.
+    pub(crate) fn find_unstated_repeats(
+        &self,
+        described: Option<&str>,
+    ) -> anyhow::Result<Option<(String, u64)>> {
+        let is_open = self.person.is_none() && self.records.mapping().key_rule().is_none();
+        let Some(key) = described.filter(|key| is_open && self.check(key).is_ok()) else {
+            return Ok(None);
+        };
+        let (_, counts) =
+            self.records.clone().with_confirmed_key(Some(key.to_owned())).count_units(None)?;
+        Ok((counts.repeated > 0).then(|| (key.to_owned(), counts.repeated)))
+    }
+
+    /// Asks what rows with one `key` are, and for the column that orders versions.
+    pub(crate) fn ask_repeats(
+        &self,
+        key: &str,
+        terminal: Terminal,
+    ) -> anyhow::Result<(Repeats, Option<String>)> {
         say!(
             "\nAn export may have several rows with one {key}. They are either versions of one record, of which only the last\n\
              counts, or separate records, which are protected one by one. If each {key} names one record, answer versions."
@@ -45,10 +70,10 @@ impl KeyedDataset<'_> {
             let question = "Which column has a version's number or time (leave it empty if the last row is the last version)";
             order = terminal.ask(question, "", |answer| {
                 let order = Some(answer.to_owned()).filter(|answer| !answer.is_empty());
-                self.mapping_with(repeats, order.clone()).map(|_| order)
+                self.check_order(order.as_deref()).map(|()| order)
             })?;
         }
-        self.state_repeats(repeats, order).await
+        Ok((repeats, order))
     }
 
     /// Stores the statement, and shows what becomes of the rows.
@@ -59,8 +84,8 @@ impl KeyedDataset<'_> {
     ) -> anyhow::Result<()> {
         let stated = self.records.mapping().key_rule().filter(|rule| rule.repeats == repeats);
         let order = order.or_else(|| stated?.order.clone()).filter(|order| !order.is_empty());
-        let mapping = self.mapping_with(repeats, order.clone())?;
-        check::store_mapping(self.dir, &self.row, Some(mapping)).await?;
+        let column = self.column_of_statement(repeats)?;
+        self.store_repeats(KeyRule { column, repeats, order: order.clone() }).await?;
         let stored = KeyedDataset::load(self.dir, &self.row.name).await?;
         stored.print_statement();
         let (_, counts) = stored.records.count_units(None)?;
@@ -90,31 +115,49 @@ impl KeyedDataset<'_> {
         println!("{}: rows with one {column} are {meaning}", self.row.name);
     }
 
-    /// Returns the owner's mapping with the statement, provided that the table has its columns.
-    fn mapping_with(&self, repeats: Repeats, order: Option<String>) -> anyhow::Result<String> {
+    /// Returns the key that a statement is about.
+    fn column_of_statement(&self, repeats: Repeats) -> anyhow::Result<String> {
         let name = &self.row.name;
-        ensure!(
-            self.person.is_none() || repeats == Repeats::Separate,
-            "the rows of {name} belong to persons, and all rows of a person count: export only the last versions"
-        );
+        self.check_unit(repeats)?;
         let stated = self.records.mapping().key_rule().map(|rule| rule.column.as_str());
         // Only versions need identifiers that never change.
         let proposed = self.identifier(None).filter(|_| repeats == Repeats::Separate);
         let column = self.confirmed().or(stated).or(proposed.as_deref()).with_context(|| {
             format!("{name} has no confirmed key: add --confirm, and --column COLUMN if no codebook names one")
         })?;
-        if let Some(order) = &order {
-            for source in self.records.mapping().inputs(order) {
-                self.records.open()?.select(&[source]).context("the order of versions")?;
-            }
+        Ok(column.to_owned())
+    }
+
+    fn check_unit(&self, repeats: Repeats) -> anyhow::Result<()> {
+        ensure!(
+            self.person.is_none() || repeats == Repeats::Separate,
+            "the rows of {} belong to persons, and all rows of a person count: export only the last versions",
+            self.row.name
+        );
+        Ok(())
+    }
+
+    fn check_order(&self, order: Option<&str>) -> anyhow::Result<()> {
+        for source in order.into_iter().flat_map(|order| self.records.mapping().inputs(order)) {
+            self.records.open()?.select(&[source]).context("the order of versions")?;
         }
-        let rule = toml::to_string(&KeyRule { column: column.to_owned(), repeats, order })?;
+        Ok(())
+    }
+
+    /// Stores a statement in the owner's mapping, provided that the table has its columns.
+    pub(crate) async fn store_repeats(&self, rule: KeyRule) -> anyhow::Result<()> {
+        self.check_unit(rule.repeats)?;
+        self.check_order(rule.order.as_deref())?;
+        if self.records.mapping().key_rule() == Some(&rule) {
+            return Ok(());
+        }
         let mut mapping = format_detection::owner_settings(&self.row.source).1.to_owned();
-        if stated.is_some() {
+        if self.records.mapping().key_rule().is_some() {
             let mut sections: toml::Table = mapping.parse()?;
             sections.remove("key");
             mapping = toml::to_string(&sections)?;
         }
-        Ok(format!("{mapping}\n[key]\n{rule}"))
+        let mapping = format!("{mapping}\n[key]\n{}", toml::to_string(&rule)?);
+        check::store_mapping(self.dir, &self.row, Some(mapping)).await
     }
 }

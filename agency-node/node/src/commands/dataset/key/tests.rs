@@ -39,7 +39,10 @@ impl Node {
         add.new_records = shares_budget_with.is_none() && name != "d";
         add.run().await.unwrap();
         let (storage, row) = (self.dir.storage().await.unwrap(), self.row(name).await);
-        card::publish_text(&self.dir, &storage, &row, CARD).await.unwrap();
+        // Keys that another budget knows would prevent the card, so they arrive with a later export.
+        std::fs::write(&row.path, "id,x,y,entered,site\n900,1,1,2019-05-01,a\n").unwrap();
+        card::publish_text(&self.dir, &storage, &row, CARD, Default::default()).await.unwrap();
+        self.export(name, years);
         let (column, repeats) = (Some("id".to_owned()), Some("versions".to_owned()));
         KeyAction { confirm: true, column, repeats, ..KeyAction::default() }
             .run(&self.dir, name)

@@ -13,8 +13,8 @@ use tributary_render::message;
 use super::card_view::render_card;
 use super::{PageResult, RequestContext, run_blocking};
 use crate::commands::dataset::card::{
-    Draft, card_facts, card_template, draft_card, own_rules, publish_card, study_exposure_warning,
-    unhidden_columns, withdraw_card,
+    Acceptance, Draft, card_facts, card_template, draft_card, misfits, own_rules, publish_card,
+    study_exposure_warning, unhidden_columns, withdraw_card,
 };
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
@@ -138,7 +138,11 @@ async fn apply(
     }
     let facts =
         card_facts(&desk_request.desk.dir, &storage, &row, &now).await.map_err(failure_page)?;
-    let Draft { card, mut warnings, conformance } = match draft_card(&text, facts, &row) {
+    let admit = async || {
+        let draft = draft_card(&text, facts, &row)?;
+        misfits::admit(&desk_request.desk.dir, &storage, &row, draft, Acceptance::default()).await
+    };
+    let Draft { card, mut warnings, conformance } = match admit().await {
         Ok(draft) => draft,
         Err(error) => return Ok(errors_page(desk_request, name, &text, &error)),
     };

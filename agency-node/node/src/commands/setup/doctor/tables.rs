@@ -8,7 +8,8 @@ use crate::commands::dataset::fit;
 use crate::datasets::periods;
 use crate::problems::{
     BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, Effect, Fix, INVALID_POLICY, Inputs,
-    MISSING_COLUMN, OpenProblems, Problem, Remark, UNREADABLE_SOURCE,
+    MISSING_COLUMN, OPEN_TIME_UNIT, OpenProblems, Problem, ROWS_PER_PERSON, Remark,
+    UNREADABLE_SOURCE,
 };
 
 impl NodeDiagnostics<'_> {
@@ -92,12 +93,13 @@ impl NodeDiagnostics<'_> {
 fn check_of(problem: &Problem) -> &'static str {
     match problem.code.as_str() {
         MISSING_COLUMN | "unfit_values" if problem.subject.is_some() => "values",
-        "other_codes" | "ambiguous_dots" => "values",
+        "other_codes" | "ambiguous_dots" | OPEN_TIME_UNIT => "values",
         UNREADABLE_SOURCE | MISSING_COLUMN | CHANGED_FORMAT => "table",
         "no_rows"
         | "unreadable_rows"
         | "unusable_files"
         | "suspicious_rows"
+        | ROWS_PER_PERSON
         | "identifier_variants" => "rows",
         "outdated_texts" => "documents",
         "unlisted_periods" => "periods",

@@ -147,7 +147,7 @@ fn ambiguous_formats_are_resolved_by_options() {
 
     let words: [File<'_>; 1] = [("t.csv", "x,y\n1,\n2,\n4,\nunknown,\n".into())];
     let (answer, stderr) = run_query(&words, &["SELECT AVG(x) AS x FROM t"]);
-    assert_eq!(answer.as_deref(), Ok("x\n2.33333333333\n"));
+    assert!(answer.unwrap_err().contains("is withheld"));
     for part in ["1 cells of x are not numbers and count as missing", "line 5"] {
         assert!(stderr.contains(part), "{part}: {stderr}");
     }
@@ -215,7 +215,7 @@ fn cells_of_an_unexpected_type_are_reported() {
         ("t.csv", "x\n2024-03-10\n2024-03-11\n".into()),
     ];
     let (answer, stderr) = run_query(&excel_serial_dates, &[date_filter_sql]);
-    assert_eq!(answer.as_deref(), Ok("n\n1\n"));
+    assert!(answer.unwrap_err().contains("is withheld"));
     assert!(stderr.contains("3 cells of x are not dates"), "{stderr}");
     let money: [File<'_>; 1] = [("t.csv", "x\n100 JPY\n5 EUR\n".into())];
     let (answer, stderr) = run_query(&money, &["SELECT AVG(x) FROM t"]);
@@ -247,7 +247,7 @@ fn rows_without_a_person_identifier_are_reported() {
     let rows: [File<'_>; 2] =
         [("t.csv", "who\na\nb\n".into()), ("t.csv", "who,x\na,1\n,2\nNA,3\n".into())];
     let (answer, stderr) = run_query(&rows, &["--person", "who", "SELECT COUNT(*) AS n FROM t"]);
-    assert_eq!(answer.as_deref(), Ok("n\n3\n"), "{stderr}");
+    assert!(answer.unwrap_err().contains("Give those rows an identifier"), "{stderr}");
     assert!(stderr.contains("2 rows are excluded: who does not identify their person"), "{stderr}");
     assert!(stderr.contains("agency1: ") && stderr.contains("line 3"), "{stderr}");
 }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+mod files;
+
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;

@@ -3,16 +3,14 @@
 use serde_json::Value;
 use tributary_analysis_rounds::Analysis;
 use tributary_analysis_rounds::distributions::{Z_95, normal_p_value};
-use tributary_job::query::{Answer, AnswerValue, Label};
-use tributary_sql::show::format_label;
 use tributary_value::terminal::printable;
 
 use crate::Report;
 use crate::estimates::format_number;
 use crate::stored_fit::StoredFit;
 
-/// The probability that noise alone causes a warning about a result, however many figures it has.
-const FALSE_ALARM_RATE: f64 = 0.01;
+/// The probability that noise alone withholds a result, however many figures it has.
+const FALSE_ALARM_RATE: f64 = 0.002;
 
 /// The number of figures that a warning names.
 const MAX_NAMED: usize = 3;
@@ -43,30 +41,6 @@ struct Figure {
 }
 
 impl Figures {
-    /// Lists the figures of a query's answer, except for the merged groups, which depend on the noise.
-    pub fn from_answer(answer: &Answer) -> Self {
-        let mut figures = Vec::new();
-        for row in
-            answer.rows.iter().filter(|row| !row.contains(&AnswerValue::Group(Label::Others)))
-        {
-            let label = |value: &AnswerValue| match value {
-                AnswerValue::Group(label) => format!(", {}", format_label(label)),
-                AnswerValue::Figure(_) => String::new(),
-            };
-            let group: String = row.iter().map(label).collect();
-            for (column, value) in answer.columns.iter().zip(row) {
-                let AnswerValue::Figure(figure) = value else { continue };
-                let (name, (low, high)) = (format!("{column}{group}"), figure.within.unzip());
-                figures.push(Figure {
-                    name,
-                    values: [figure.value, low, high],
-                    ..Figure::default()
-                });
-            }
-        }
-        Self { figures, fits: Vec::new(), remedy: "Raise --records-per-person." }
-    }
-
     /// Lists the figures of an analysis, from the fields of its JSON.
     pub fn from_report(report: &Report) -> Self {
         let (result, mut figures) = (Value::Object(report.json.clone()), Vec::new());
@@ -136,7 +110,7 @@ impl Figures {
         }
     }
 
-    /// Returns a warning about the figures that differ from the `exact` ones by more than the noise explains, with a
+    /// Returns a doubt about the figures that differ from the `exact` ones by more than the noise explains, with a
     /// Bonferroni correction for their number.
     pub fn compare(&self, exact: &Self) -> Option<String> {
         let level = FALSE_ALARM_RATE / self.figures.len() as f64;
