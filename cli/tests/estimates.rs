@@ -168,6 +168,8 @@ fn strata_that_lose_their_weight_are_in_the_row_account_and_in_a_warning() {
         "Surv(days, died) ~ treated + strata(hospital)",
     );
     assert!(mentions(&fit["row_account"]["limits"], "small or empty strata"), "{fit}");
+    fs::write(tables.0.path().join("fit.json"), fit.to_string()).unwrap();
+    assert_eq!(tables.call("contrast fit.json", &["treated"]).0["unreliable"], true);
     for text in ["mainly the larger strata", DIFFERS] {
         assert!(mentions(&fit["warnings"], text), "{}", fit["warnings"]);
     }

@@ -21,6 +21,9 @@ use tributary_sql::show;
 
 use crate::{card, finish, statement};
 
+/// Marks a result that the commands of researchers withhold. An auditor must be able to see it.
+const DOUBTED: &str = "UNRELIABLE: the sums are valid, but the result may be wrong, so queries and analyses withhold it.";
+
 /// The result of a successful verification.
 #[derive(Debug)]
 pub struct Verdict {
@@ -369,10 +372,23 @@ impl fmt::Display for Verdict {
             let query_lines = job.spec().describe_query();
             write!(f, "\n\n{}\n\n{}", query_lines.join("\n"), show::table(answer).trim_end())?;
             write_account(f, answer.row_account.as_ref())?;
+            if job.spec().query.as_ref().is_some_and(|query| !answer.doubts(query, None).is_empty())
+            {
+                write!(f, "\n{DOUBTED}")?;
+            }
         }
         if let Some(outcome) = tributary_analysis_client::Outcome::from_job(job, state) {
-            let result = match outcome.report() {
-                Ok(report) => tributary_render::format_sections(&report.sections),
+            let judge = |report: tributary_analysis_client::Report| match &job.spec().query {
+                Some(query) => report.judged(query, &outcome, &Default::default()),
+                None => report,
+            };
+            let result = match outcome.report().map(judge) {
+                Ok(report) if report.doubts.is_empty() => {
+                    tributary_render::format_sections(&report.sections)
+                }
+                Ok(report) => {
+                    format!("{}\n{DOUBTED}", tributary_render::format_sections(&report.sections))
+                }
                 Err(error) => format!(
                     "The sums are valid, but no result can be computed from them: {error:#}"
                 ),

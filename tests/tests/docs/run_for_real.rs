@@ -42,8 +42,8 @@ const AGENCIES: [Agency; 5] = [
         name: "doe",
         header: "ward_name;gender;NumDays",
         rows: "HRT;Woman;4,0\nHRT;Man;20,5\nLNG;Woman;12,0\n",
-        // Abbreviations and longer names are never matched. Enter is no consent to `gender`, which matches by its values.
-        mapping: &["days = NumDays; ward = ward_name; ward: HRT = heart, LNG = lung", "", "yes"],
+        // Abbreviations and longer names are never matched.
+        mapping: &["days = NumDays; ward = ward_name; ward: HRT = heart, LNG = lung", "yes"],
     },
     Agency {
         name: "hhs",
@@ -154,6 +154,23 @@ fn has_script() -> bool {
         println!("skipped: the program `script` of util-linux is not installed");
     }
     has_script
+}
+
+#[test]
+fn enter_is_no_consent_to_a_column_that_matches_by_its_values() {
+    if !has_script() {
+        return;
+    }
+    let fixture = SetupFixture::new();
+    let _aggregator = fixture.serve();
+    fixture.write("visits.csv", "infant,x\nfemale,1\nmale,2\nfemale,3\n");
+    fixture.write("visits.card.toml", "columns.sex.category.values = ['female', 'male']");
+    let mut terminal = Terminal::start(
+        "tributary node setup a.invitation --data-dir a --no-serve --path visits.csv --dataset visits --codebook visits.card.toml",
+        fixture.path(),
+    );
+    terminal.answer("Use this mapping", "");
+    terminal.expect("type yes or no");
 }
 
 #[test]

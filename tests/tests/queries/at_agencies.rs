@@ -187,7 +187,12 @@ fn a_withheld_answer_is_shown_again_at_no_cost() {
     let withheld = query(&[]);
     assert_eq!(withheld.stdout, "");
     withheld.refused(&["is withheld", "x1 is outside its bounds", "--show-withheld"]);
-    let shown = query(&["--show-withheld"]).ok();
+    let shown = query(&["--show-withheld"]);
+    let evidence = federation.export(&job_of(&shown.stderr));
+    let simulate = binaries::path(Program::Simulate);
+    let verified = call(Command::new(simulate).args(["verify", "--run"]).arg(evidence)).ok();
+    expect_words("verify", &verified, &["UNRELIABLE"]);
+    let shown = shown.ok();
     assert!(
         shown.starts_with("x,x_low,x_high,unreliable\n") && shown.ends_with(",true\n"),
         "{shown}"

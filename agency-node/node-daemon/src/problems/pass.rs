@@ -87,8 +87,12 @@ fn read_rows(
     findings.problems.extend(source::find_open_time_unit(name, records, &codebook));
     let conformance = conformance::compare(&used.records, &codebook)?;
     findings.shares = conformance.shares();
-    // Without a header, a column may first appear after the rows that the search for missing columns reads.
-    if has_cause && conformance.absent.is_empty() && records.columns()?.is_none() {
+    // Without a header, a column may first appear after the rows that the search for missing columns reads. A draft is judged
+    // by its single columns.
+    if has_cause
+        && (conformance.absent.is_empty() || subject.is_draft)
+        && records.columns()?.is_none()
+    {
         has_cause &= findings.problems.extract_if(.., |it| it.code == MISSING_COLUMN).count() == 0;
     }
     // The comparison covers only the person column that the card names.

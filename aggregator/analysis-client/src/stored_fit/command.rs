@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tributary_arguments::Output;
+use tributary_messages::withheld::{Delivery, MARK};
 use tributary_render::{Section, Table};
 use tributary_sql::SIMULATION_NOTE;
 use tributary_value::terminal::printable;
@@ -161,12 +162,19 @@ impl ContrastArgs {
             })),
             csv,
             figure: figures.reduce(Figure::above),
-            warnings: fit.warnings.iter().map(|warning| printable(warning)).collect(),
+            warnings: fit
+                .warnings
+                .iter()
+                .filter(|warning| *warning != MARK)
+                .map(|warning| printable(warning))
+                .collect(),
             ..Report::default()
         };
         let cautions = doubts.flatten().chain(curve.as_ref().and_then(Curve::describe_cut));
         let partial = fit.warn_about_partial_effects(&self.contrasts, self.curve.as_deref());
         let report = report.with_cautions(cautions.chain(partial).collect());
+        let is_marked = fit.notes.iter().any(|note| note == MARK);
+        let report = report.marked(if is_marked { Delivery::Marked } else { Delivery::Plain });
         Ok(if is_simulated { report.simulated() } else { report })
     }
 

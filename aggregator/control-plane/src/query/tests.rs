@@ -141,10 +141,7 @@ fn stored_answer_is_out_of_date_if_a_card_reads_a_queried_column_differently() {
         columns::changed_reading_doubts(&job, &earlier, catalogue).concat()
     };
     let message = warnings("SELECT AVG(delay) FROM flights", &now);
-    assert!(
-        message.contains("codes of delay have changed") && message.contains("--again"),
-        "{message}"
-    );
+    assert!(message.contains("of delay have changed") && message.contains("--again"), "{message}");
     assert_eq!(warnings("SELECT AVG(delay) FROM flights", &entries), "");
     assert_eq!(warnings("SELECT port, COUNT(*) FROM flights GROUP BY port", &now), "");
 }

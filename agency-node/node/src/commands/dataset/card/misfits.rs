@@ -14,7 +14,7 @@ use crate::commands::dataset::{check, fit, format_detection};
 use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
 use crate::problems::{
-    self, EXCESS_ROWS, Effect, Inputs, OPEN_TIME_UNIT, Problem, ROWS_PER_PERSON,
+    self, EXCESS_ROWS, Effect, Inputs, MISSING_COLUMN, OPEN_TIME_UNIT, Problem, ROWS_PER_PERSON,
 };
 use crate::state::storage::{DatasetRow, Storage};
 
@@ -109,7 +109,10 @@ pub(crate) async fn admit(
             || shown.any(|(column, _)| is_new(card, column))
     });
     misfits.retain(|problem| {
-        let is_added = problem.subject.as_ref().map_or(offers_more, |column| is_new(card, column));
+        let is_added = problem.subject.as_ref().map_or(offers_more, |column| {
+            let is_hidden = card.columns.get(column).is_some_and(|described| described.hidden);
+            is_new(card, column) && !(is_hidden && problem.code == MISSING_COLUMN)
+        });
         // The declared count is no part of the card's descriptions.
         is_added && problem.effect.fails_checks() && problem.code != EXCESS_ROWS
     });

@@ -146,12 +146,13 @@ pub(crate) async fn publish_from_codebook(
     shared: &Codebook,
     acceptance: Acceptance<'_>,
 ) -> anyhow::Result<()> {
-    let draft = prepare(dir, storage, row, text, acceptance).await?;
+    let draft = check_text(dir, storage, row, text).await?;
     let mut warnings = exposure_warnings(&draft.card, &records(row)?)?;
     if let Some(conformance) = &draft.conformance {
         warnings.extend(extreme_bound_warnings(&draft.card, conformance, shared));
     }
-    publish_draft(dir, storage, Draft { warnings, ..draft }).await
+    let draft = misfits::admit(dir, storage, row, Draft { warnings, ..draft }, acceptance).await?;
+    publish_draft(dir, storage, draft).await
 }
 
 /// Where the draft of a dataset's card is kept.
@@ -166,9 +167,18 @@ async fn prepare(
     text: &str,
     acceptance: Acceptance<'_>,
 ) -> anyhow::Result<Draft> {
-    let (now, _) = context::read_clock(storage).await?;
-    let draft = draft_card(text, card_facts(dir, storage, row, &now).await?, row)?;
+    let draft = check_text(dir, storage, row, text).await?;
     misfits::admit(dir, storage, row, draft, acceptance).await
+}
+
+async fn check_text(
+    dir: &DataDir,
+    storage: &Storage,
+    row: &DatasetRow,
+    text: &str,
+) -> anyhow::Result<Draft> {
+    let (now, _) = context::read_clock(storage).await?;
+    draft_card(text, card_facts(dir, storage, row, &now).await?, row)
 }
 
 async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow::Result<()> {
