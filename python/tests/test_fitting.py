@@ -383,7 +383,7 @@ class Fitting(unittest.TestCase):
         frame = loans()
         model, _, _ = self.told(frame)
         with self.assertWarnsRegex(tributary.TributaryWarning, '"income": 3000 of 3000 values are outside') as caught:
-            model.predict(frame.assign(income=frame["income"] * 1000))
+            model.predict(frame.assign(income=frame["income"] * 1000), show_withheld=True)
         self.assertEqual(caught.filename, __file__)
 
 

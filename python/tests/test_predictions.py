@@ -29,7 +29,7 @@ class Predictions(unittest.TestCase):
         cls.addClassCleanup(folder.cleanup)
         data, model = {**JOB["data"], "features": FEATURES}, {"family": "mlp", "hidden": [4]}
         scenario = {**SCENARIO, "job": {**JOB, "data": data, "model": model}}
-        options = {"progress": False, "trainer": "reference", "no_comparisons": True}
+        options = {"progress": False, "trainer": "reference", "no_comparisons": True, "show_withheld": True}  # x2 is often clamped.
         cls.run_ = tributary.simulate(scenario, folder.name, **options)
         cls.test = Path(folder.name, "data", "test.csv")
         cls.rows = pandas.read_csv(cls.test)
@@ -55,7 +55,7 @@ class Predictions(unittest.TestCase):
         data = {"features": FEATURES[:2], "label": {"targets": targets}}
         scenario = {**SCENARIO, "job": {**JOB, "data": data}}
         with tempfile.TemporaryDirectory() as folder:
-            run = tributary.simulate(scenario, folder, progress=False, trainer="reference", no_comparisons=True)
+            run = tributary.simulate(scenario, folder, progress=False, trainer="reference", no_comparisons=True, show_withheld=True)
             table = self.rows[["x1", "x2"]]
             said, scores = run.model.predict_proba(table), run.targets.set_index("name")
             answers = tributary.Fitted(run, None).predict(table)
@@ -109,7 +109,7 @@ class Predictions(unittest.TestCase):
             job = {**JOB, "data": {"label": label, "features": FEATURES}, "model": {"family": "mlp", "hidden": []}}
             scenario = {"job": job, "seed": 1, "partition": {"table": rows, "test": rows.head(99)}}
             with self.subTest(label=label), tempfile.TemporaryDirectory() as folder:
-                options = {"rounds": 5, "progress": False, "trainer": "reference", "no_comparisons": True}
+                options = {"rounds": 5, "progress": False, "trainer": "reference", "no_comparisons": True, "show_withheld": True}
                 run = tributary.simulate(scenario, folder, **options)
                 test = pandas.read_csv(Path(folder, "data", "test.csv"))
                 said = run.model.predict(test.drop(columns=label["column"]))
@@ -123,7 +123,7 @@ class Predictions(unittest.TestCase):
             self.rows.assign(x1=self.rows["x1"].where(self.rows.index > 4, "-99")).to_csv(table, index=False)
             scenario = {"job": self.run_.folder / "from-python" / "job.toml", "seed": 1, "partition": {"table": table}}
             scenario["tables"] = {"missing": ["-99"]}
-            options = {"rounds": 1, "progress": False, "trainer": "reference", "no_comparisons": True}
+            options = {"rounds": 1, "progress": False, "trainer": "reference", "no_comparisons": True, "show_withheld": True}
             model = tributary.simulate(scenario, Path(folder, "results"), **options).model
             self.assertFalse(model.inputs(table)[:5, 0].any())
             self.assertTrue(model.inputs(table, missing="unknown")[:5, 0].all())

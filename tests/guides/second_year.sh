@@ -38,7 +38,7 @@ PYTHON
   prints '^test +[0-9]+ records of 2026 that every job that read them held out' tributary node model compare visits@1 visits@2 --data-dir va
   refuses 'has all records of the dataset' tributary node model compare visits@1 visits@2 --test va.csv --data-dir va
   # The period has 4,500 of the 9,000 patients, and the noise has a standard deviation below 50.
-  prints '^4[0-9]{3}[,.]' tributary query --study "$study" --periods 2026 --format csv 'SELECT COUNT(*) FROM visits'
+  prints '^4[0-9]{3}[,.]' tributary query --study "$study" --periods 2026 --records-per-person 1 --format csv 'SELECT COUNT(*) FROM visits'
 }
 
 check_withdrawal() { prints '2026.*1,?499' tributary node dataset period visits --data-dir nih; }

@@ -75,7 +75,7 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
 
     // The card's person column takes precedence over the codebook's.
     fixture.write("other.toml", &format!("person = 'sex'\n{CODEBOOK}"));
-    fixture.setup("c", "c", "--card own.toml --codebook other.toml --accept-mapping").ok();
+    fixture.setup("c", "c", "--card own.toml --codebook other.toml --accept-misfit sex").ok();
     assert!(fixture.read("c/policy.toml").contains("visits = \"age_years\""));
 
     fixture.write("good.csv", "Gender,age_years\nF,30\nM,41\n");

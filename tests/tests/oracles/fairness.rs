@@ -13,8 +13,9 @@ use tributary_tests::call::call_within;
 use tributary_tests::{python, root};
 
 /// Text replacements in the job of `states.toml`. They turn off the noise, remove the attribution (a job without noise
-/// may not request per-agency statistics), and add age groups.
-const CHANGES: [(&str, &str); 3] = [
+/// may not request per-agency statistics), and add age groups. With a public split, the test can tell which rows are held out.
+const CHANGES: [(&str, &str); 4] = [
+    ("[data]\n", "[data]\nsecret_split = false\n"),
     ("mode = \"record\"\nepsilon = 2.0", "mode = \"none\""),
     ("attribution = true\n", ""),
     ("\"male\"] }]\n", "\"male\"] }, { column = \"age\", edges = [30, 50] }]\n"),

@@ -33,7 +33,7 @@ fn status_and_model_card_name_the_column_whose_values_were_clamped() {
     let read = &status["row_account"]["read"];
     let (count, sd) = (read["count"].as_f64().unwrap(), read["sd"].as_f64().unwrap());
     assert!(sd > 0.0 && (count - 900.0).abs() < 6.0 * sd, "{status}");
-    // Noise alone adds an entry to 0.2 % of the accounts, and its warning may come first.
+    // Noise alone adds an entry to 0.01 % of the accounts, and its warning may come first.
     let warnings = status["row_warnings"].to_string();
     expect_words("the warnings", &warnings, &["x1 is outside its bounds"]);
     let shown = aggregator.call(&["job", "status", &job]).ok();

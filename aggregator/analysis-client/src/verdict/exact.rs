@@ -2,15 +2,13 @@
 
 use serde_json::Value;
 use tributary_analysis_rounds::Analysis;
+use tributary_analysis_rounds::account::FALSE_ALARM_RATE;
 use tributary_analysis_rounds::distributions::{Z_95, normal_p_value};
 use tributary_value::terminal::printable;
 
 use crate::Report;
 use crate::estimates::format_number;
 use crate::stored_fit::StoredFit;
-
-/// The probability that noise alone withholds a result, however many figures it has.
-const FALSE_ALARM_RATE: f64 = 0.002;
 
 /// The number of figures that a warning names.
 const MAX_NAMED: usize = 3;

@@ -80,7 +80,7 @@ impl RowCounter {
             used: Count::exact(self.used),
             left_out,
             changed: self.entries(&self.changed),
-            limits: Vec::new(),
+            ..RowAccount::default()
         }
     }
 

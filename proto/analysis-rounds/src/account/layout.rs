@@ -3,7 +3,7 @@
 //! Each privacy unit divides a weight of at most 1 among the vector's items, so it changes the vector by at most 1 in
 //! L1 norm, and hence in L2 norm.
 
-use super::{Change, Count, Counted, Entry, Omission, RowAccount};
+use super::{Change, Count, Counted, Entry, FALSE_ALARM_RATE, Omission, RowAccount};
 
 /// The account's sensitivity, as a fraction of that of the result beside it. Their joint sensitivity is
 /// sqrt(1 + 0.24^2) = 1.0284 times the result's, so at the same epsilon the result has 2.84 % more noise.
@@ -75,7 +75,13 @@ impl AccountLayout {
     /// `used` and `read` add only those entries that stand out from the noise. The others are most likely 0, and would
     /// multiply the totals' noise.
     pub fn decode(&self, values: &[f64], sd: f64) -> RowAccount {
-        let mut account = RowAccount { unit: self.unit, ..RowAccount::default() };
+        self.decode_at_level(values, sd, Some(FALSE_ALARM_RATE))
+    }
+
+    /// Like [`Self::decode`], with another [`RowAccount::false_alarm_rate`].
+    pub fn decode_at_level(&self, values: &[f64], sd: f64, level: Option<f64>) -> RowAccount {
+        let false_alarm_rate = level.filter(|_| sd > 0.0);
+        let mut account = RowAccount { unit: self.unit, false_alarm_rate, ..RowAccount::default() };
         for (item, value) in self.items.iter().zip(values) {
             let rows = Count { count: if value.is_finite() { *value } else { 0.0 }, sd };
             let column = item.column.clone();

@@ -27,8 +27,12 @@ use crate::distributions::normal_p_value;
 pub const NOT_ACCOUNTED: &str = "Rows were not checked for values that are left out or changed: the tables are too \
     large, or a release before 0.5.0 computed this result.";
 
-/// The probability that noise alone makes an account report something that did not happen.
-const FALSE_ALARM_RATE: f64 = 0.002;
+/// The probability that noise alone makes an account report something that did not happen. Such an entry withholds a result or
+/// holds a job, so a nightly report should meet one only in decades.
+pub const FALSE_ALARM_RATE: f64 = 1e-4;
+
+/// That probability in an account that states none. Its entries only cause warnings.
+const UNSTATED_FALSE_ALARM_RATE: f64 = 0.002;
 
 /// What became of the rows behind a result. `read` is the sum of `used` and `left_out`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -47,6 +51,9 @@ pub struct RowAccount {
     /// The limits that an estimator puts on used rows without counting them, each as a clause.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<String>,
+    /// The level at which entries are told from noise. Exact accounts and those of earlier training jobs state none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub false_alarm_rate: Option<f64>,
 }
 
 /// The unit of an account's counts.
@@ -272,7 +279,8 @@ impl RowAccount {
         let entries = (self.left_out.len() + self.changed.len()).max(1) as f64;
         rows.count > 0.0
             && (rows.sd == 0.0
-                || normal_p_value(rows.count / rows.sd) / 2.0 * entries < FALSE_ALARM_RATE)
+                || normal_p_value(rows.count / rows.sd) / 2.0 * entries
+                    < self.false_alarm_rate.unwrap_or(UNSTATED_FALSE_ALARM_RATE))
     }
 }
 

@@ -86,13 +86,13 @@ fn noise_rarely_raises_an_alarm_and_five_standard_deviations_do() {
         ((state >> 12) as f64 + 0.5) / (1_u64 << 52) as f64
     };
     let layout = layout(20);
-    let alarms = (0..5000).filter(|_| {
+    let alarms = (0..200_000).filter(|_| {
         let mut normal =
             || (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
         let values: Vec<f64> = (0..21).map(|_| 20.0 * normal()).collect();
         !layout.decode(&values, 20.0).warnings().is_empty()
     });
-    assert!((2..=20).contains(&alarms.count()));
+    assert!((8..=35).contains(&alarms.count()));
     let mut values = [30.0; 21];
     (values[0], values[8]) = (900.0, 100.0);
     let account = layout.decode(&values, 20.0);

@@ -2,7 +2,8 @@
 //! training job says about its rows.
 
 use tributary_analysis_rounds::account::{
-    AccountLayout, Change, ColumnRole, Counted, Entry, ListedIn, MissingValues, RowAccount,
+    AccountLayout, Change, ColumnRole, Counted, Entry, FALSE_ALARM_RATE, ListedIn, MissingValues,
+    RowAccount,
 };
 use tributary_dp::Unit;
 
@@ -108,7 +109,8 @@ impl Plan {
             unit: if operation.unit == Unit::Person { Counted::Persons } else { Counted::Rows },
             items: counts.outcomes.iter().map(|outcome| spec.data.to_item(*outcome)).collect(),
         };
-        Some(layout.decode(&values, noise))
+        let level = self.main().version.withholds_results().then_some(FALSE_ALARM_RATE);
+        Some(layout.decode_at_level(&values, noise, level))
     }
 
     /// Returns the warnings about rows that the agencies have left out, changed or weighted down.

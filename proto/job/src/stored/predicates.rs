@@ -18,6 +18,12 @@ impl Version {
         self.number() >= 19
     }
 
+    /// Whether a training job is held for misread rows, so that its row account needs stronger evidence for an entry.
+    #[must_use]
+    pub fn withholds_results(self) -> bool {
+        self.number() >= 19
+    }
+
     /// Whether the training rounds of a job with several targets count each target's labels.
     #[must_use]
     pub fn recounts_labels(self) -> bool {

@@ -5,7 +5,8 @@
 use std::path::PathBuf;
 
 use tributary_analysis_client::{
-    AnalysisOutput, AnalysisQuery, Figures, Outcome, Schema, Variables, read_declared_sizes,
+    AnalysisOutput, AnalysisQuery, Figures, Outcome, Schema, Variables, doubt_question,
+    read_declared_sizes,
 };
 use tributary_data::source::column_key;
 use tributary_dp::{DiscreteGaussian, SecretRng};
@@ -120,6 +121,7 @@ impl LocalFiles {
             .as_deref()
             .map(|root| read_declared_sizes(root, question.request.dataset(), &agencies));
         let declared = declared.transpose().map_err(with_causes)?.flatten();
+        let is_synthetic = declared.is_some();
         let sizes = declared
             .unwrap_or_else(|| agencies.iter().cloned().zip(row_counts.iter().copied()).collect());
         let (schema, unusable_column_notes) =
@@ -181,6 +183,14 @@ impl LocalFiles {
                     notes.push(format!("there is no exact result to compare with: {error}"))
                 }
             }
+        }
+        if is_synthetic {
+            // Synthetic rows only rehearse a script, so it must get as far as it would at real agencies.
+            let known = doubt_question(&query, columns);
+            let mut cautions = std::mem::replace(&mut report.doubts, known);
+            cautions
+                .retain(|doubt| !report.warnings.contains(doubt) && !report.doubts.contains(doubt));
+            report = report.with_cautions(cautions);
         }
         let cost =
             plan.as_ref().map(Cost::from_plan).transpose().map_err(accounting_error)?.flatten();

@@ -21,6 +21,7 @@ pub(super) fn to_inference_error(error: SimulationError) -> InferenceError {
             InferenceError::Data(problem)
         }
         SimulationError::Trainer(problem) => InferenceError::Trainer(problem),
+        SimulationError::Withheld(withheld) => InferenceError::Withheld(withheld),
         other => InferenceError::Settings(other.to_string()),
     }
 }

@@ -13,6 +13,9 @@ pub const ENOUGH_CASES: usize = 10;
 /// where there is none.
 const CONFIDENT: f32 = 0.9;
 
+/// From this share of the records on, wrongly expected cases are no outliers: the agency has another code for the class.
+const MIN_CONTRADICTED_SHARE: f32 = 0.02;
+
 /// The floor of probabilities, which keeps their logarithms finite.
 const MIN_PROBABILITY: f32 = 1e-20;
 
@@ -58,7 +61,7 @@ fn count_rarer_answer(labels: impl Iterator<Item = u32>) -> f32 {
 
 /// Counts for each class the cases of all classes that are at most as frequent, or the cases that the shared model expects of
 /// them if those are more. Many rare classes together show how the agency codes. A class without any case has no evidence,
-/// because the agency may only not have seen one yet.
+/// because the agency may only not have seen one yet, unless the shared model expects it of many records that have other labels.
 fn count_for_classes<'a>(
     classes: usize,
     records: impl Iterator<Item = (&'a [f32], u32)>,
@@ -79,8 +82,14 @@ fn count_for_classes<'a>(
         let observed: usize = rare().map(|(count, _)| count).sum();
         rare().map(|(_, expected)| expected).sum::<f32>().max(observed as f32)
     };
-    let totals = Vec::from_iter(std::iter::once(0.0).chain((1..ENOUGH_CASES).map(count_up_to)));
-    cases.iter().map(|count| totals.get(*count).copied().unwrap_or(*count as f32)).collect()
+    let totals = Vec::from_iter((0..ENOUGH_CASES).map(count_up_to));
+    let contradicted =
+        (MIN_CONTRADICTED_SHARE * cases.iter().sum::<usize>() as f32).max(ENOUGH_CASES as f32);
+    let evidence = |(count, expected): (&usize, &f32)| match count {
+        0 if *expected < contradicted => 0.0,
+        _ => totals.get(*count).copied().unwrap_or(*count as f32),
+    };
+    cases.iter().zip(&expected).map(evidence).collect()
 }
 
 /// Gives each class with incomplete evidence a mixture of its two probabilities. The other classes divide the
