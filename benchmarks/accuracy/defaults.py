@@ -102,7 +102,7 @@ def federated(data: Split, epsilon: float | None, seed: int, choices: Choices) -
     Clock.restart()
     model = tributary.fit(
         train, "y", kind=kind, epsilon=epsilon, family=choices.family, keep=choices.keep, seed=seed, settings=settings,
-        no_comparisons=True, progress=False, out=Path(folder.name, "out"),
+        person="none", no_comparisons=True, progress=False, out=Path(folder.name, "out"),
     )
 
     def predict() -> Predictions:

@@ -154,6 +154,24 @@ fn training_stops_for_misread_rows_unless_the_user_insists() {
 }
 
 #[test]
+fn only_a_short_list_of_values_must_be_complete() {
+    let folder = Folder::new();
+    folder.write_table("all.csv", "town,died", 1000, |row| {
+        format!("t{},{}", row % 40, yes_if(row % 3 == 0))
+    });
+    for (listed, is_refused) in [(1, false), (20, true), (21, false)] {
+        let values = Vec::from_iter((0..listed).map(|at| format!("t{at}")));
+        let card = format!(
+            "columns.town.category.values = {values:?}\ncolumns.died.category.values = ['no', 'yes']"
+        );
+        folder.write("all.card.toml", &card);
+        folder.run("new all.csv --target died --keep town --out job --replace");
+        let output = folder.call("run job/scenario.toml --out model --no-comparisons --rounds 6");
+        assert_eq!(!output.status.success(), is_refused, "{listed}: {output:?}");
+    }
+}
+
+#[test]
 fn a_recognised_person_is_never_in_both_training_and_test() {
     let folder = Folder::new();
     // Nothing predicts the outcome of a new patient, but the columns recognise a known one.

@@ -97,8 +97,8 @@ impl Evidence<'_> {
     /// does not name the values that its draft has left out, because they could identify persons.
     fn count_unknown(self, column: &str, all: f64) -> f64 {
         let unlisted = self.count(Change::Unlisted, column);
-        let is_complete = self.spec.bounds_from == BoundsFrom::Public;
-        if is_complete || unlisted >= self.spec.warning_share(Change::Unlisted, column) * all {
+        if self.spec.deliberately_unlisted_share(column).is_none_or(|share| unlisted >= share * all)
+        {
             return unlisted;
         }
         list_unknown_values(self.spec, column, self.observed)

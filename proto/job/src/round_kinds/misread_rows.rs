@@ -6,12 +6,34 @@ use tributary_analysis_rounds::account::{Change, ListedIn, MissingValues, Omissi
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::Plan;
-use crate::spec::{BoundsFrom, DataSpec, JobSpec};
+use crate::spec::{BoundsFrom, DataSpec, FeatureSpec, JobSpec};
 
 /// A model is in doubt if this share of the rows is left out as unusable, for one reason.
 const MAX_UNUSABLE_SHARE: f64 = 0.05;
 
+/// A longer list of a feature's values may be a selection of the commonest ones.
+const MAX_COMPLETE_LIST: usize = 20;
+
+/// From this share of unlisted cells on, even a selection of values does not fit its column.
+const MAX_UNSELECTED_SHARE: f64 = 0.9;
+
 impl DataSpec {
+    /// Returns the share of a category's cells that may be unlisted on purpose, or `None` if its list should have all values.
+    /// A draft leaves out rare values, a long list may be a selection, and a single value is a flag.
+    #[must_use]
+    pub fn deliberately_unlisted_share(&self, column: &str) -> Option<f64> {
+        let count = self.features.iter().find_map(|feature| match feature {
+            FeatureSpec::Category { column: name, values } if name == column => Some(values.len()),
+            _ => None,
+        })?;
+        if count == 1 {
+            Some(f64::INFINITY)
+        } else {
+            let is_selection = count > MAX_COMPLETE_LIST || self.bounds_from == BoundsFrom::Table;
+            is_selection.then_some(MAX_UNSELECTED_SHARE)
+        }
+    }
+
     /// Returns the reasons, each with its remedy, for which a model of the rows in `account` would be wrong. `labels` is as for
     /// [`Self::target_cell_warnings`].
     #[must_use]
@@ -24,7 +46,10 @@ impl DataSpec {
                 f64::INFINITY
             }
             Change::Clamped | Change::Unlisted | Change::Unparsable => {
-                self.warning_share(change, column.as_deref().unwrap_or_default())
+                let column = column.as_deref().unwrap_or_default();
+                let deliberate =
+                    self.deliberately_unlisted_share(column).filter(|_| change == Change::Unlisted);
+                deliberate.unwrap_or_else(|| self.warning_share(change, column))
             }
             _ => f64::INFINITY,
         };
