@@ -32,9 +32,9 @@ enum Fault {
     Growth,
     /// They have 40 to 100 times as many.
     ExtremeGrowth,
-    /// One agency writes `F` for `female` in at least half of its rows.
+    /// One agency writes `F` for `female` in most of its rows.
     Spelling,
-    /// One agency writes at least half of its ages in months.
+    /// One agency writes most of its ages in months.
     Bounds,
     /// At one agency, every person has more rows than the card allows.
     RowsPerPerson,
@@ -59,13 +59,14 @@ impl Federation {
             Fault::ExtremeGrowth => between(40, 100),
             _ => 1,
         };
-        let (faulty, percent) = (between(0, 4) as usize, between(50, 100));
+        // A fault affects over 1,000 women, which is eight standard deviations of the account's noise.
+        let (faulty, percent) = (between(0, 4) as usize, between(75, 100));
         let (tables, mut declared) = (tempfile::tempdir().unwrap(), [0; 5]);
         let (mut women, mut years) = (0.0, 0.0);
         for (agency, name) in AGENCIES.iter().enumerate() {
             let (mut text, mut rows) = ("patient,sex,age\n".to_owned(), 0);
             let has = |kind: Fault| fault == kind && agency == faulty;
-            for patient in 0..between(2000, 3000) {
+            for patient in 0..between(3000, 4000) {
                 let (is_woman, age) = (between(0, 1) == 1, between(50, 99));
                 let is_affected = between(1, 100) <= percent;
                 let female = if has(Fault::Spelling) && is_affected { "F" } else { "female" };

@@ -109,7 +109,7 @@ impl Plan {
             unit: if operation.unit == Unit::Person { Counted::Persons } else { Counted::Rows },
             items: counts.outcomes.iter().map(|outcome| spec.data.to_item(*outcome)).collect(),
         };
-        let level = self.main().version.withholds_results().then_some(FALSE_ALARM_RATE);
+        let level = operation.version.withholds_results().then_some(FALSE_ALARM_RATE);
         Some(layout.decode_at_level(&values, noise, level))
     }
 
