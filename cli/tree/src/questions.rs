@@ -185,9 +185,6 @@ pub(crate) fn local_files(
                 "--data selects local files, and --{option} is for real agencies: remove one of the two options"
             ));
         }
-        if is_query && has("records_per_person") && !has("person") {
-            return missing("on local files, --records-per-person needs --person <COLUMN>");
-        }
         return LocalFiles::from_arg_matches(matches).map(Some);
     }
     if sources == Sources::LocalFiles {

@@ -181,6 +181,11 @@ impl QueryRequest {
         let mut tables = Tables::find(&self.data, query.parsed.table(), &self.files)?;
         let mut notes = tables.notes();
         let person = self.privacy_unit(&tables, &mut notes);
+        if person.is_none() && self.records_per_person.is_some() {
+            return Err(SimulationError::settings(
+                "--records-per-person needs --person, because the cards name no person column",
+            ));
+        }
         let columns = query.stored_columns(&tables.column_test()).map_err(with_causes)?;
         tables.check(columns.iter().chain(person.as_ref().map(|person| &person.column)))?;
         let exact = self.noise == 0.0;
