@@ -43,7 +43,7 @@ const SCRIPT: [&[&str]; 7] = [
     &["table1", "--by", "sex", "--columns", "age,stage,payer"],
     &["table1", "--columns", "age,days", "--median", "age,days"],
     &["rates", "Surv(days, status) ~ sex"],
-    &["regress", "Surv(age, days, status) ~ sex + strata(payer)", "--ph-test"],
+    &["regress", "Surv(age, days, status) ~ sex + strata(payer)", "--ph-test", "--show-withheld"],
 ];
 
 /// Registers the dataset `stays` at every node, and puts copies of its tables and cards into the folder `stays`. The
@@ -169,7 +169,7 @@ fn stays([first_ward, second_ward]: [&str; 2]) -> String {
         let (sex, status) = (pick(2, ["male", "female"]), pick(5, ["0", "1"]));
         let (relapse, payer) = (pick(7, ["1", "2"]), pick(11, ["state", "=self"]));
         let ward = if row % 13 < 6 { first_ward } else { second_ward };
-        let (age, days, stage) = (20 + row % 61, 81 + row * 37 % 887, 1 + row % 3);
+        let (age, days, stage) = (20 + row % 61, 1 + row * 37 % 887, 1 + row % 3);
         writeln!(table, "{row},{age},{days},{sex},{stage},{status},{relapse},{payer},{ward}")
             .unwrap();
     }
