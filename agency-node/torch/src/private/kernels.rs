@@ -414,10 +414,16 @@ mod tests {
                 let exact = naive_outer_sums(left, rows, right, columns);
                 wanted.iter_mut().zip(&exact).for_each(|(sum, v)| *sum += weight * v);
                 let unit_tiles = tiled_outer_sums(left, rows, right, columns, terms);
-                // The padding is zero, so the norm equals that of the matrix.
+                // Clipping needs the norm of the very matrix that is added, so the padding must be zero. The exact
+                // matrix is no reference for that norm: where terms cancel, f32 has a large relative error.
                 let squared = squared_norm(unit_tiles.as_flattened().as_flattened());
-                let exact: f64 = exact.iter().map(|v| v * v).sum();
-                prop_assert!((squared - exact).abs() <= 1e-5 * exact + 1e-9, "{squared} {exact}");
+                let mut added = vec![0.0; rows * columns];
+                add_weighted(&unit_tiles, &[1.0], &mut added, columns);
+                let of_added: f64 = added.iter().map(|v| v * v).sum();
+                prop_assert!((squared - of_added).abs() <= 1e-12 * of_added, "{squared} {of_added}");
+                for (found, wanted) in added.iter().zip(&exact) {
+                    prop_assert!((found - wanted).abs() < 1e-4, "{found} {wanted}");
+                }
                 matrices.extend(unit_tiles);
             }
             add_weighted(&matrices, &weights, &mut sum, columns);

@@ -395,8 +395,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() })]
-
         #[test]
         fn any_cell_is_read_and_written_back(cell in r#"(np\.|array\(|c\(|\],|[\[\](){}'",;\\ é1a:.]){0,12}"#) {
             if let Some(list) = ListedCodes::parse(cell.as_bytes(), None) {

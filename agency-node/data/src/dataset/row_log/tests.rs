@@ -2,7 +2,6 @@
 //! are all used or sampled at random.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use tributary_job::account::Entry;
 use tributary_job::spec::{FeatureSpec, LabelSpec, TextSpec, TokenizerSpec, Transform};
 
@@ -86,8 +85,6 @@ fn rows() -> impl Strategy<Value = Vec<Cells>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
     #[test]
     fn counts_add_up_and_explain_every_row(spec in specs(), rows in rows()) {
         let data = read(&spec, rows.iter().map(|cells| cells.join(",")));

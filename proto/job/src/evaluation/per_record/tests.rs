@@ -70,8 +70,6 @@ fn the_worst_record_nearly_reaches_the_sensitivity() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
     #[test]
     fn no_results_of_a_trainer_exceed_the_sensitivity(
         rows in prop::collection::vec(
