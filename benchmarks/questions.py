@@ -201,7 +201,7 @@ class Federation:
         self.address = f"127.0.0.1:{self.ports['aggregator']}"
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.card = CARD
-        self.dataset_options: tuple[object, ...] = ()
+        self.dataset_options: tuple[object, ...] = ("--no-person",)
         # Those name other daemons of the person at this machine.
         others = ("TRIBUTARY_AGGREGATOR_DIR", "TRIBUTARY_NODE_DIR")
         self.environment = {key: value for key, value in os.environ.items() if key not in others}

@@ -204,7 +204,7 @@ def check_pods(folder: Path, centre: Release, nih: Release, va: Release) -> None
     nih.secrets["agency-node-token"] = token("nih")
     refuse(nih, values | {"settings": "thraeds = 1"}, "thraeds")
     assert "enrolled as nih" in start(nih, values)
-    nih.exec("dataset", "add", "--name", "flights", "--path", "/srv/tables/t.csv")
+    nih.exec("dataset", "add", "--name", "flights", "--path", "/srv/tables/t.csv", "--no-person")
     until("the daemon is back", lambda: nih.probe("readiness"))
     keys = nih.exec("fingerprint")
 

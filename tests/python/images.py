@@ -152,7 +152,7 @@ def check_federation(centre, node, ends):
 
     node.write("tmp/t.csv", "x,at\n" + "1,2024-07-01T12:00:00Z\n" * 200)
     node.write("tmp/mapping.toml", '[file]\ntimezone = "America/New_York"\n')
-    add = ["--path", "/tmp/t.csv", "--mapping", "/tmp/mapping.toml"]
+    add = ["--path", "/tmp/t.csv", "--mapping", "/tmp/mapping.toml", "--no-person"]
     node.run("dataset", "add", "summer", *add)
     (node.root / "usr/share/zoneinfo/America/New_York").unlink()
     assert "no time zone" in node.run("dataset", "add", "winter", *add, succeeds=False)

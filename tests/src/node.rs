@@ -85,7 +85,12 @@ impl Node {
     pub fn add_dataset(&self, name: &str, table: &str, options: &[&str]) {
         let path = self.dir().join(format!("{name}.csv"));
         fs::write(&path, table).expect("a table");
-        self.daemon.add_dataset(name, &path, options).unwrap();
+        let mut added = self.daemon.add_dataset(name, &path, options);
+        // Unless a test says otherwise, its tables are about different people.
+        if added.as_ref().is_err_and(|error| format!("{error:#}").contains("give --new-records")) {
+            added = self.daemon.add_dataset(name, &path, &[options, &["--new-records"]].concat());
+        }
+        added.unwrap();
     }
 
     /// Edits a file in the data directory. Panics if `change` leaves the text unchanged.

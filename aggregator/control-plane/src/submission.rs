@@ -13,7 +13,7 @@ use tributary_job::plan::Needs;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};
-use tributary_store::Store;
+use tributary_store::{Store, Topic};
 use tributary_value::calendar::format_utc_date;
 
 use crate::audit::{Actor, AuditEvent};
@@ -25,7 +25,8 @@ use crate::jobs::{StoredJob, omitted_settings};
 use crate::models::tensors;
 use crate::models::{base, features, inheritance, lineage, predecessor, releases};
 use crate::planning::forecast::{self, Allowance, Spending};
-use crate::view::View;
+use crate::planning::selection::standing;
+use crate::view::{View, stored_job};
 use crate::{catalogue, projects, studies, unix_now};
 
 /// Maximum number of jobs per user, counting waiting and running jobs together.
@@ -145,7 +146,7 @@ pub async fn preview(
     }
     // A parent job without a manifest is rejected below, by `check_can_continue`.
     let parent = match from_job {
-        Some(id) => predecessor::parse_manifest(&*find_by_id(view, id).await?).ok(),
+        Some(id) => predecessor::parse_manifest(&*find_model_job(view, id).await?).ok(),
         None => None,
     };
     if let Some(parent) = &parent
@@ -187,8 +188,12 @@ pub async fn preview(
     if let Some(parent) = &parent {
         resolved_spec.make_room_for_trees_of(parent.spec());
     }
+    let mut plan = provisional_plan(&resolved_spec, from_job.is_some())?;
+    if let Some(note) = standing::require_all_if_automatic(&mut resolved_spec, &plan, &entries) {
+        default_notes.push(note);
+        plan = provisional_plan(&resolved_spec, from_job.is_some())?;
+    }
     let spec = &resolved_spec;
-    let plan = provisional_plan(spec, from_job.is_some())?;
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
     if spec.has_name_of_another_query() {
         return Err(OperationError::Invalid(format!(
@@ -208,6 +213,7 @@ pub async fn preview(
     }
     notes.extend(check_inherited_terms(view, spec, from_job, base_job.as_ref(), &entries).await?);
     if let Some((id, alone)) = Box::pin(predecessor::check_compared(view, spec)).await? {
+        find_model_job(view, &id).await?;
         notes.extend(check_inherited_terms(view, &alone, Some(&id), None, &entries).await?);
         notes.extend(predecessor::warnings(store, Some(&id), None, &alone).await?);
     }
@@ -296,6 +302,26 @@ pub async fn preview(
     let listed: Vec<_> = releases::Registry::load(store).await?.releases().cloned().collect();
     default_notes.extend(releases::forecast(spec, &listed));
     Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals, refusal_code })
+}
+
+/// Returns a job whose model a new job builds on. The new job's results would reveal that model.
+async fn find_model_job(view: &View, id: &str) -> Result<StoredJob, OperationError> {
+    let job = find_by_id(view, id).await?;
+    studies::check_results(view, &job).await?;
+    Ok(job)
+}
+
+/// Stores the SQL of a queued query for display. The job runs without it, so a failure is only logged.
+pub async fn keep_sql(store: &Store, job: &str, spec: &JobSpec, sql: &str) {
+    if sql.is_empty() || !spec.is_query() {
+        return;
+    }
+    // PostgreSQL stores no NUL, and terminals interpret other control characters.
+    let sql = sql.replace(|letter: char| letter.is_control() && letter != '\n', " ");
+    let topic = Topic { sql, ..stored_job::topic(spec) };
+    if let Err(error) = store.put_topics(&[(job.to_owned(), topic)]).await {
+        tracing::warn!(%job, %error, "the SQL of a query could not be stored");
+    }
 }
 
 /// Returns a refusal if the job names any of the `revoked` agencies, for which it would wait in vain.

@@ -54,7 +54,15 @@ impl Bridge {
         let manifest = job.text().as_bytes().to_vec();
         let signature = identity.sign(&offer_digest(&manifest).0);
         let (start, compared, rank, requester) = (None, None, None, None);
-        let offer = JobOffer { manifest, signature, start, compared, rank, requester };
+        let offer = JobOffer {
+            manifest,
+            signature,
+            start,
+            compared,
+            rank,
+            requester,
+            has_all_holders: false,
+        };
         Self { job: job.hash().0, offer, identity: identity.clone(), start: Vec::new() }
     }
 
@@ -128,6 +136,11 @@ impl Bridge {
     /// Sets the submitter that is named in all subsequent job offers.
     pub fn set_requester(&mut self, requester: Option<tributary_wire::session::Requester>) {
         self.offer.requester = requester;
+    }
+
+    /// States in the offer whether the job includes every agency that offers its dataset.
+    pub fn set_has_all_holders(&mut self, has_all_holders: bool) {
+        self.offer.has_all_holders = has_all_holders;
     }
 
     /// The job's hash.
@@ -304,6 +317,7 @@ mod tests {
             compared: None,
             rank: None,
             requester: None,
+            has_all_holders: false,
         };
         let identity = Arc::new(Identity::generate().unwrap());
         Bridge { job: [1; 32], offer, identity, start: Vec::new() }

@@ -153,7 +153,7 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
             "subqueries are not supported: run two separate queries"
         }
         Expr::Case { .. } => {
-            "CASE is not supported: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5), or define a column with --derive and ifelse"
+            "CASE is not supported: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5), or, on the command line, define a column with --derive and ifelse"
         }
         Expr::Cast { .. } | Expr::Convert { .. } => {
             "type conversions are not needed: columns are already numbers, dates, text or booleans, and 1 / 2 is 0.5"

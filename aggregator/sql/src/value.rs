@@ -222,7 +222,7 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
 fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
-            "{name} takes a column, or +, -, * and / of columns: name any other expression with --derive \"NAME = EXPRESSION\""
+            "{name} takes a column, or +, -, * and / of columns: on the command line, name any other expression with --derive \"NAME = EXPRESSION\""
         ),
         other => unsupported_message(other),
     };

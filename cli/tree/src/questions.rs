@@ -31,7 +31,7 @@ const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over al
 
 With --data the query runs on local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated agency. No privacy budget is spent, and --noise 0 gives the exact answer.
 
-With --identity the query runs at real agencies and spends their privacy budget; repeating a query returns the stored answer and costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, use --data-dir instead of --identity. Both --identity and --data-dir can also be set by environment variables, which are ignored if you pass --data.";
+With --identity the query runs at real agencies and spends their privacy budget; --job shows an earlier answer again at no cost. `tributary connect` creates an identity. On the aggregator's own machine, use --data-dir instead of --identity. Both --identity and --data-dir can also be set by environment variables, which are ignored if you pass --data.";
 
 const EXAMPLES: &str = "\
 Examples:

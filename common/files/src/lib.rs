@@ -62,6 +62,9 @@ pub enum FileError {
     },
 }
 
+/// The Unix mode of every file that holds rows, state or secrets: only its owner can read and write it.
+pub const PRIVATE: u32 = 0o600;
+
 /// Suffix of a temporary file that has not yet been renamed into place.
 const PENDING_SUFFIX: &str = ".new";
 /// Suffix of the commit marker, which exists while a group is being renamed into place.
@@ -144,12 +147,20 @@ pub fn recover(folder: &Path, group: &str, names: &[&str]) -> Result<(), FileErr
     sync(folder)
 }
 
+/// Writes a file in place. If it is new, only its owner can read it.
+///
+/// # Errors
+/// From the file system.
+pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
+    options(PRIVATE).read(false).create(true).truncate(true).open(path)?.write_all(content)
+}
+
 /// Opens a file for reading and writing without truncating it. A missing file is created with owner-only permissions.
 ///
 /// # Errors
 /// From the file system.
 pub fn open_private(path: &Path) -> io::Result<File> {
-    options(0o600).create(true).truncate(false).open(path)
+    options(PRIVATE).create(true).truncate(false).open(path)
 }
 
 /// Creates a new file for reading and writing, with `mode` on Unix. Fails if the path exists, and does not follow
@@ -194,7 +205,7 @@ fn create(path: &Path, secret: bool) -> Result<File, FileError> {
     // Remove any leftover file instead of reusing it, because it may have a different mode or be a symbolic link.
     // `create_new` then never follows a link.
     if_exists(fs::remove_file(path)).map_err(error)?;
-    create_new(path, if secret { 0o600 } else { 0o644 }).map_err(error)
+    create_new(path, if secret { PRIVATE } else { 0o644 }).map_err(error)
 }
 
 #[cfg_attr(not(unix), expect(unused_variables))]
@@ -211,11 +222,19 @@ fn options(mode: u32) -> OpenOptions {
 /// # Errors
 /// From the file system.
 pub fn create_folder(folder: &Path) -> Result<(), FileError> {
+    create_private_folder(folder).map_err(|e| io_error(folder, &e))
+}
+
+/// Like [`create_folder`], for a caller that names the folder in its own error.
+///
+/// # Errors
+/// From the file system.
+pub fn create_private_folder(folder: &Path) -> io::Result<()> {
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true);
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.create(folder).map_err(|e| io_error(folder, &e))
+    builder.create(folder)
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), FileError> {

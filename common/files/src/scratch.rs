@@ -53,7 +53,7 @@ impl ScratchFolder {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let number = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         let path = self.folder.join(format!(".scratch.{}-{number}.tmp", std::process::id()));
-        let file = crate::create_new(&path, 0o600)?;
+        let file = crate::create_new(&path, crate::PRIVATE)?;
         fs::remove_file(&path)?;
         Ok(file)
     }

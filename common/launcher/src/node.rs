@@ -103,13 +103,18 @@ impl Node {
     }
 
     /// Registers a table as a dataset, passing `extra_options` to `dataset add`. By default the exact row count is
-    /// declared, because the data is public or synthetic and results are compared with simulations.
+    /// declared, because the data is public or synthetic and results are compared with simulations, and each row is
+    /// protected alone.
     pub fn add_dataset(&self, name: &str, table: &Path, extra_options: &[&str]) -> Result<()> {
         let lines = fs::read(table).map(|text| text.iter().filter(|byte| **byte == b'\n').count());
         let rows = lines.unwrap_or_default().saturating_sub(1).to_string();
         let table = table.to_string_lossy();
         let mut args =
             [&["dataset", "add", "--name", name, "--path", &table], extra_options].concat();
+        let unit_options = ["--unit", "--person", "--no-person", "--shares-budget-with"];
+        if !extra_options.iter().any(|option| unit_options.contains(option)) {
+            args.extend(["--unit", "record"]);
+        }
         if rows != "0" && !extra_options.contains(&"--declared-records") {
             args.extend(["--declared-records", &rows]);
         }

@@ -4,7 +4,7 @@
 //! against its own policy and budget ledger. The limits therefore carry no signature, and unknown fields and values
 //! from newer software are ignored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::account::{AccountTerms, Spent};
@@ -69,6 +69,34 @@ pub struct Limits {
     /// The remaining budget of each open period, if [`Budget::remaining`] is present. That is the largest of them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub periods: BTreeMap<Period, Remaining>,
+    /// The jobs that need no data steward, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub automatic: Option<AutomaticLimits>,
+}
+
+/// The bounds within which an agency approves jobs on a dataset automatically.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AutomaticLimits {
+    /// The dataset's standing set: the agencies that must all be in every sum. It is empty until the first job with all
+    /// agencies that offer the dataset.
+    pub agencies: BTreeSet<String>,
+    /// Names of the operations.
+    pub operations: Vec<String>,
+    /// Largest epsilon of one job.
+    pub max_epsilon: f64,
+    /// Maximum number of secure aggregation rounds of a job.
+    pub max_rounds: u32,
+}
+
+impl AutomaticLimits {
+    /// Whether a job with this plan is small enough, whichever agencies it has.
+    #[must_use]
+    pub fn covers(&self, plan: &Plan) -> bool {
+        let epsilon = plan.epsilon().ok().flatten();
+        plan.kinds_to_permit().iter().all(|kind| contains_name(&self.operations, kind.name()))
+            && epsilon.is_none_or(|planned| planned.epsilon <= self.max_epsilon)
+            && plan.rounds_to_permit() <= self.max_rounds
+    }
 }
 
 /// The privacy budget to which a dataset's jobs are charged.

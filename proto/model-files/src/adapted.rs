@@ -197,7 +197,8 @@ pub fn write_later_stage(
 ) -> Result<(), ExportError> {
     metadata.insert(KEY_ADAPTED.to_owned(), WARNING.to_owned());
     let model = encode_model(&job.plan().layout, parameters, &metadata)?;
-    tributary_files::replace(path, &model, Some(0o600)).map_err(ExportError::io(path))
+    tributary_files::replace(path, &model, Some(tributary_files::PRIVATE))
+        .map_err(ExportError::io(path))
 }
 
 /// Creates the folder for an adapted model, which only its owner can read.
@@ -250,7 +251,8 @@ pub fn write(
     files.push((MODEL, model));
     for (name, content) in files {
         let path = out.join(name);
-        tributary_files::replace(&path, &content, Some(0o600)).map_err(ExportError::io(&path))?;
+        tributary_files::replace(&path, &content, Some(tributary_files::PRIVATE))
+            .map_err(ExportError::io(&path))?;
     }
     Ok(card)
 }

@@ -272,7 +272,8 @@ pub fn write(
     ];
     for (name, content) in files {
         let path = out.join(name);
-        tributary_files::replace(&path, &content, Some(0o600)).map_err(ExportError::io(&path))?;
+        tributary_files::replace(&path, &content, Some(tributary_files::PRIVATE))
+            .map_err(ExportError::io(&path))?;
     }
     Ok(card)
 }

@@ -309,7 +309,7 @@ mod tests {
             assert!(error.contains("take 40 powers"), "{error}");
         }
         QuerySpec { noise_multiplier: 0.0, ..plain.clone() }.check_derived().unwrap();
-        plain.without_account().check_derived().unwrap();
+        QuerySpec { methods: Methods::Version13, ..plain }.check_derived().unwrap();
     }
 
     #[test]

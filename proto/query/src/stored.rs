@@ -1,7 +1,5 @@
 //! How stored queries of earlier releases differ from today's. `tributary-job` converts a manifest version into [`Rules`].
 
-use std::collections::BTreeSet;
-
 use tributary_analysis_rounds::{Analysis, Methods};
 
 use crate::{Column, QuerySpec};
@@ -44,12 +42,6 @@ impl QuerySpec {
     pub fn has_current_methods(&self) -> bool {
         self.methods == Methods::Version15
             || (self.methods == Methods::Version14 && !self.differs_in_version_15())
-    }
-
-    /// Returns the query as it was asked before row accounts existed, to find its stored answer.
-    #[must_use]
-    pub fn without_account(self) -> Self {
-        Self { methods: Methods::Version13, complete_lists: BTreeSet::new(), ..self }
     }
 
     fn differs_in_version_15(&self) -> bool {

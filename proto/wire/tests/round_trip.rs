@@ -198,6 +198,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
     let offer =
         (some_bytes(), vec(any::<u8>(), 64), proptest::option::of(start), optional_requester)
             .prop_map(|(manifest, signature, start, requester)| JobOffer {
+                has_all_holders: true,
                 // Derive an arbitrary optional rank from the manifest's first byte, which is random.
                 rank: manifest
                     .first()
@@ -505,6 +506,7 @@ fn file_chunks_reject_path_traversal() {
 #[test]
 fn submission_carries_the_job_and_the_clients_version() {
     let request = |job_toml: &str| v1::SubmitJobRequest {
+        sql: "SELECT 1".into(),
         job_toml: job_toml.into(),
         from_job: String::new(),
         manifest_version: 19,

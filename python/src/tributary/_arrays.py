@@ -16,6 +16,7 @@ from typing import Any
 
 from ._cards import find_card
 from ._frames import Column, column_of, columns_of, is_missing, library_of, name_of
+from ._private import private_file
 
 #: The elements that one batch, and so one row group of the file, holds unless a single record has more.
 ELEMENTS_PER_BATCH = 1 << 21
@@ -103,8 +104,7 @@ def write_table(
     encoded = ({name: encoders[name].encode(values) for name, values in each.items()} for each in itertools.chain([first], batches))
     tables = map(pyarrow.table, encoded)
     table = next(tables)
-    path.parent.mkdir(parents=True, exist_ok=True)
-    unfinished = path.with_name(f".{path.name}.part")
+    unfinished = private_file(path.with_name(f".{path.name}.part"))
     try:
         with pyarrow.parquet.ParquetWriter(unfinished, table.schema, write_statistics=False) as writer:
             for each in itertools.chain([table], tables):

@@ -27,7 +27,7 @@ def readable_file(file: Path, target: Path, encoding: str | None = None, pattern
     if not file.name.lower().removesuffix(".gz").removesuffix(".zip").endswith(STATISTICAL_SUFFIXES):
         return file
     converted = target.with_suffix(".parquet")
-    converted.parent.mkdir(parents=True, exist_ok=True)
+    converted.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     # The copy gets the card that lies beside the file, and never that of a table which was written here earlier.
     card_path(converted).unlink(missing_ok=True)
     if card_path(file).is_file():

@@ -14,6 +14,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+from ._private import private_file
+
 #: Cells that are formatted at a time. It bounds the memory that their texts take.
 CELLS_PER_CHUNK = 200_000
 #: Characters that Tributary's CSV parser could take for the end of a cell.
@@ -193,9 +195,8 @@ def timedelta_options(columns: Iterable[Column]) -> dict[str, str]:
 
 def write_csv(path: Path, columns: Sequence[Column]) -> Path:
     """Writes columns of equal length as CSV, with a line for every row, even one without any value."""
-    path.parent.mkdir(parents=True, exist_ok=True)
     step = max(1, CELLS_PER_CHUNK // len(columns))
-    with open(path, "w", encoding="utf-8", errors="replace", newline="") as file:
+    with open(private_file(path), "w", encoding="utf-8", errors="replace", newline="") as file:
         names = (column.name for column in columns)
         file.write(",".join(name if re.fullmatch(r"\w+", name) else _quoted(name) for name in names) + "\n")
         for start in range(0, len(columns[0].values), step):

@@ -13,6 +13,7 @@ from typing import Any, Iterator, Mapping, Optional, Union
 from ._cards import card_path
 from ._files import readable_file
 from ._frames import columns_of, library_of, write_csv
+from ._private import private_file
 from ._toml import dumps
 
 AnyPath = Union[str, "os.PathLike[str]"]
@@ -80,7 +81,7 @@ def file(scenario: Scenario, out: Path) -> Path:
         partition = written["partition"] = dict(written["partition"])
         for name in ("table", "test"):
             if not isinstance(partition.get(name), (str, os.PathLike, type(None))):
-                given.mkdir(parents=True, exist_ok=True)
+                given.mkdir(mode=0o700, parents=True, exist_ok=True)
                 partition[name] = write_table(given / f"{name}.csv", partition[name]).name
             else:
                 _locate(partition, name)
@@ -89,7 +90,7 @@ def file(scenario: Scenario, out: Path) -> Path:
 
 def write(path: Path, table: Mapping[str, Any]) -> Path:
     """Writes a file of settings, and the folder if it is not there."""
-    path.parent.mkdir(parents=True, exist_ok=True)
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.write_text(dumps(table), encoding="utf-8")
     return path
 
@@ -101,7 +102,7 @@ def write_table(path: Path, frame: Any) -> Path:
     if not writes_itself(frame):
         return write_csv(path, columns_of(frame))
     names = getattr(getattr(frame, "index", None), "names", [None])
-    frame.to_csv(path, index=None not in names)
+    frame.to_csv(private_file(path), index=None not in names)
     return path
 
 
@@ -117,7 +118,7 @@ def table_file(table: Any, path: Path, encoding: Optional[str] = None, pattern: 
     """
     if isinstance(table, (str, os.PathLike)):
         return readable_file(Path(table).expanduser(), path, encoding, pattern)
-    path.parent.mkdir(parents=True, exist_ok=True)
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     return write_table(path, table)
 
 

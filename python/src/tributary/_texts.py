@@ -10,6 +10,7 @@ from typing import Any
 
 from . import _scenario
 from ._frames import is_missing
+from ._private import private_file
 
 
 def texts_file(texts: Any, folder: Path, pattern: str | None = None) -> Path:
@@ -18,8 +19,7 @@ def texts_file(texts: Any, folder: Path, pattern: str | None = None) -> Path:
         return _scenario.table_file(texts, folder / "texts.csv", pattern=pattern)
     if pattern is not None:
         raise TypeError("pattern describes a folder, and these texts are in memory: leave it out")
-    folder.mkdir(parents=True, exist_ok=True)
-    path = folder / "texts.jsonl"
+    path = private_file(folder / "texts.jsonl")
     with path.open("w", encoding="utf-8") as file:
         file.writelines(json.dumps(row, default=to_plain) + "\n" for row in to_rows(texts))
     return path

@@ -158,10 +158,10 @@ class Spellings(unittest.TestCase):
             first, *others = (f"--path {write(agency, draw_records(400, seed=at + 4), each[at])}" for each in datasets.values())
             call(
                 f"node setup invitations/{agency}.invitation --data-dir {agency} --no-input --no-serve --dataset {next(iter(datasets))} {first} --card card.toml "
-                f"--preset trial --min-survivors 3 --steward jane --steward-key {agency}.key --no-passphrase"
+                f"--no-person --preset trial --min-survivors 3 --steward jane --steward-key {agency}.key --no-passphrase"
             )
             for name, options in zip(list(datasets)[1:], others, strict=True):
-                call(f"node dataset add {name} --data-dir {agency} {options} --epsilon-limit 4")
+                call(f"node dataset add {name} --data-dir {agency} {options} --epsilon-limit 4 --no-person --new-records")
                 call(f"node dataset card {name} --data-dir {agency} --set card.toml")
             # Only a job without noise can be repeated.
             policy = Path(agency, "policy.toml")

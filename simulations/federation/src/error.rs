@@ -178,17 +178,19 @@ pub fn to_json_bytes(value: &impl serde::Serialize) -> Result<Vec<u8>, Simulatio
     Ok((text + "\n").into_bytes())
 }
 
-/// Writes a file, overwriting any existing contents.
+/// Writes a file, overwriting any existing contents. Only its owner can read a new file, because the files of a simulation
+/// hold rows, or models and drafts that were made from rows.
 pub fn write_file(path: &Path, bytes: &[u8]) -> Result<(), SimulationError> {
-    std::fs::write(path, bytes).map_err(SimulationError::io(path))
+    tributary_files::write_private(path, bytes).map_err(SimulationError::io(path))
 }
 
 /// Replaces a file atomically, so that concurrent readers and writers never see a partial file.
 pub fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), SimulationError> {
-    tributary_files::replace(path, bytes, None).map_err(SimulationError::io(path))
+    tributary_files::replace(path, bytes, Some(tributary_files::PRIVATE))
+        .map_err(SimulationError::io(path))
 }
 
-/// Creates a folder and its parents.
+/// Creates a folder and its parents, for their owner only.
 pub fn make_folder(path: &Path) -> Result<(), SimulationError> {
-    std::fs::create_dir_all(path).map_err(SimulationError::io(path))
+    tributary_files::create_private_folder(path).map_err(SimulationError::io(path))
 }

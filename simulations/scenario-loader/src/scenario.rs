@@ -18,7 +18,7 @@ use tributary_federation::conditions::participation::Participation;
 use tributary_federation::conditions::{Conditions, Fault, Protocol};
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::tables::data::{ASSETS, DataDir};
-use tributary_federation::tables::partition::{Partition, PartitionSection};
+use tributary_federation::tables::partition::{Partition, PartitionSection, UsedColumns};
 use tributary_federation::tables::synthetic::Synthetic;
 use tributary_federation::tables::synthetic_income::SyntheticIncome;
 use tributary_federation::tables::synthetic_text::SyntheticText;
@@ -35,6 +35,8 @@ use crate::pretrained::{self, ResolvedJob};
 /// A checked scenario.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scenario {
+    /// The columns that the copied tables need besides those of the job, because a sweep varies the job.
+    pub other_columns: Vec<String>,
     /// The job file, with the scenario's overrides applied.
     pub written: WrittenJob,
     /// The job to run. Until [`Self::choose_hyperparameters`], it is the [outline](WrittenJob::outline) of `written`.
@@ -299,6 +301,7 @@ impl Scenario {
             start,
         };
         Ok(Self {
+            other_columns: Vec::new(),
             written,
             job,
             job_path,
@@ -359,9 +362,10 @@ impl Scenario {
         let attacks = &self.conditions.attacks;
         let is_poisoned = attacks.iter().any(Attack::changes_records) || self.canaries.is_some();
         let assets = self.assets.as_deref();
+        let used = UsedColumns::of(&self.job.data).with(&self.other_columns);
         let data = match &self.source {
             DataSource::Folder(own_tables) => {
-                let data = own_tables.prepare_data(&self.job, generated_dir, is_poisoned)?;
+                let data = own_tables.prepare_data(&self.job, &used, generated_dir, is_poisoned)?;
                 if own_tables.unsplit_tables(agencies).is_some() {
                     on_note("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
                 }
@@ -372,7 +376,7 @@ impl Scenario {
                 data
             }
             DataSource::Partition(partition) => {
-                partition.write(&self.job, generated_dir, on_note)?
+                partition.write(&self.job, &used, generated_dir, on_note)?
             }
             DataSource::Synthetic(synthetic) => synthetic.write(agencies, generated_dir)?,
             DataSource::SyntheticText(corpus) => corpus.write(agencies, generated_dir)?,

@@ -37,7 +37,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     };
     let add = |name: &str, path: &str| {
         let mut command = node.command(&["dataset", "add", "--name", name, "--path", path]);
-        command.args(["--format", "postgres", "--epsilon-limit", "2"]);
+        command.args(["--format", "postgres", "--epsilon-limit", "2", "--no-person"]);
         for (variable, value) in [
             ("PGOPTIONS", "-c search_path=other"),
             ("PGHOST", "nowhere.invalid"),

@@ -27,8 +27,15 @@ fn malformed_or_duplicate_table_is_not_registered() {
     // Registering the same records under another name is refused, because they would get a second privacy budget.
     let toy = node.dir().join("toy.csv");
     let toy = toy.to_str().unwrap();
-    node.call(&["dataset", "add", "--name", "again", "--path", toy])
-        .refused(&["already registered, as toy", "one budget"]);
+    let again =
+        ["dataset", "add", "--name", "again", "--path", toy, "--no-person", "--new-records"];
+    node.call(&again[..6]).refused(&["x1", "--person COLUMN", "--no-person", "not registered"]);
+    node.call(&again[..7]).refused(&[
+        "--shares-budget-with toy",
+        "--new-records",
+        "not registered",
+    ]);
+    node.call(&again).refused(&["already registered, as toy", "one budget"]);
     node.call(&["dataset", "add", "--name", "toy", "--path", toy, "--epsilon-limit", "9"])
         .refused(&["toy is already registered", "cannot be changed"]);
     node.call(&["dataset", "add", "--name", "no", "--path", toy, "--epsilon-limit", "0"])
@@ -107,7 +114,17 @@ fn missing_column_is_reported_and_spends_no_budget() {
 fn try_add_dataset(node: &Node, table: &str) -> Outcome {
     let path = node.dir().join("more.csv");
     fs::write(&path, table).unwrap();
-    node.call(&["dataset", "add", "--name", "more", "--path", path.to_str().unwrap()])
+    let path = path.to_str().unwrap();
+    node.call(&[
+        "dataset",
+        "add",
+        "more",
+        "--path",
+        path,
+        "--no-person",
+        "--shares-budget-with",
+        "toy",
+    ])
 }
 
 /// Returns an otherwise valid table in which line `number`, counted from 1, is replaced by `line`.

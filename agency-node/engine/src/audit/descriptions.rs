@@ -3,6 +3,7 @@
 
 use super::Event;
 use super::event::Job;
+use crate::consent::standing;
 
 impl Event {
     /// Describes the action, its actor and its reason.
@@ -123,6 +124,9 @@ impl Event {
             }
             Self::Steward { what: action, steward, by, .. } => {
                 format!("{by}: steward {steward} {action}")
+            }
+            Self::StandingSet { dataset, agencies, by } => {
+                format!("{by}: the standing set of {dataset} is {}", standing::list(agencies))
             }
             Self::Peer { what: action, agency, by, .. } => {
                 format!("{by}: the key of {agency} was {action}")

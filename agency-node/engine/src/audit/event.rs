@@ -46,6 +46,15 @@ pub enum Event {
         /// Description of the approval that is required.
         why: String,
     },
+    /// A dataset's standing set, the agencies with which jobs are approved automatically, was fixed or replaced.
+    StandingSet {
+        /// The dataset.
+        dataset: String,
+        /// The agencies.
+        agencies: std::collections::BTreeSet<String>,
+        /// The data steward or the job that has decided it.
+        by: String,
+    },
     /// A job was refused, by the policy, the budget or a decision of the agency.
     JobRefused {
         /// The job's hash, hex.

@@ -33,6 +33,8 @@ pub struct BudgetAccount {
     pub unprotected: BTreeSet<String>,
     /// Whether the account is treated as fully spent because ledger entries were lost.
     pub written_off: bool,
+    /// Whether some of the spending is from jobs that protected records, before the unit became the person.
+    pub(super) spent_per_record: bool,
     /// The times at which it was written off.
     pub(super) write_offs: Vec<Option<OffsetDateTime>>,
     /// Total charges of closed jobs.
@@ -61,6 +63,7 @@ impl BudgetAccount {
             closed: BTreeSet::new(),
             unprotected: BTreeSet::new(),
             written_off: false,
+            spent_per_record: false,
             write_offs: Vec::new(),
             settled: Spent::default(),
             settled_delta: DeltaCost::default(),
@@ -129,6 +132,7 @@ impl BudgetAccount {
         BudgetStatus {
             unprotected: !self.unprotected.is_empty(),
             written_off: self.written_off,
+            spent_per_record: self.spent_per_record,
             ..self.limit.status(&self.charged(), &self.committed(), &self.delta_terms())
         }
     }
@@ -346,21 +350,43 @@ impl BudgetAccount {
         Ok(())
     }
 
-    /// Changes the privacy unit, unless anything is charged or reserved.
+    /// Changes the privacy unit, unless a job is open. A used account changes only from the record to the person. Costs
+    /// cannot be converted between units, so its epsilon then covers only later jobs. The earlier spending still counts
+    /// against the limit, because the change must not create budget.
     pub(super) fn change_unit(
         &mut self,
         dataset: &str,
         unit: ProtectedUnit,
     ) -> Result<(), BudgetError> {
         let dataset = dataset.to_owned();
-        if self.has_released() {
+        let is_to_person =
+            (self.limit.unit, unit) == (ProtectedUnit::Record, ProtectedUnit::Person);
+        if self.has_released() && !is_to_person {
             return Err(BudgetError::UnitFixed { dataset, unit: self.limit.unit });
         }
         if let Some(job) = self.open.keys().next() {
             return Err(BudgetError::UnitReserved { dataset, job: job.clone() });
         }
+        self.spent_per_record |= self.has_released();
+        self.plans.clear();
         self.limit = self.limit.for_unit(unit);
         Ok(())
+    }
+
+    /// Raises the spending to at least that of another account of the same budget.
+    pub(super) fn spend_as_much_as(&mut self, other: &Self) {
+        self.settled = self.settled.max(other.settled);
+        self.settled_delta = DeltaCost {
+            additive: self.settled_delta.additive.max(other.settled_delta.additive),
+            distance: self.settled_delta.distance.max(other.settled_delta.distance),
+        };
+        self.unprotected.extend(other.unprotected.iter().cloned());
+        self.spent_per_record |= other.spent_per_record;
+    }
+
+    /// Returns whether spending with this unit may be added from another ledger of the agency.
+    pub(super) fn can_absorb(&self, unit: ProtectedUnit) -> bool {
+        unit.covers(self.limit.unit) || (self.spent_per_record && unit == ProtectedUnit::Record)
     }
 
     /// Treats the entire remaining budget as charged.

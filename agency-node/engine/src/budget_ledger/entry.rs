@@ -32,7 +32,7 @@ pub enum BudgetEntry {
         /// The new epsilon limit.
         epsilon: f64,
     },
-    /// An account to which nothing is reserved or charged gets another privacy unit.
+    /// An account gets another privacy unit. If it has been used, the change is from the record to the person.
     UnitChanged {
         /// A dataset of the account.
         dataset: String,

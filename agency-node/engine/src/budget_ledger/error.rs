@@ -82,8 +82,8 @@ pub enum BudgetError {
     },
     /// The privacy unit cannot change while a job holds a reservation.
     #[error(
-        "dataset {dataset}: job {job} has reserved part of its budget, so the privacy unit cannot change. End the job \
-         here before it is charged (`tributary node job abandon`)"
+        "dataset {dataset}: job {job} has reserved part of its budget, so the privacy unit cannot change. Wait for the \
+         job, or end it here (`tributary node job abandon`)"
     )]
     UnitReserved {
         /// The dataset.

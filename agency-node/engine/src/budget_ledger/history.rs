@@ -37,6 +37,8 @@ pub struct JobSpending {
     /// The fraction of the account's limit that the job has charged, measured in Renyi divergence or in Gaussian `mu^2`
     /// (whichever fraction is smaller), not in epsilon. The shares of several jobs add up approximately.
     pub share: f64,
+    /// The further share that an open job has reserved and not yet charged.
+    pub share_reserved: f64,
 }
 
 impl BudgetLedger {
@@ -94,12 +96,16 @@ impl BudgetAccount {
             },
             |open| open.charged(),
         );
+        let share = self.share_of(&spent).clamp(0.0, 1.0);
+        let reserved =
+            self.open.get(job).map_or(0.0, |open| self.share_of(&open.reserved()).min(1.0));
         JobSpending {
             job: job.to_owned(),
             last_charged: charges().filter_map(|charge| charge.at).max(),
             is_open: self.open.contains_key(job),
             epsilon: self.limit.epsilon_at(&spent),
-            share: self.share_of(&spent).clamp(0.0, 1.0),
+            share,
+            share_reserved: (reserved - share).max(0.0),
         }
     }
 }

@@ -118,7 +118,7 @@ impl BudgetLedger {
                 // Renyi divergence grows with the order, so a cost at a lower order does not bound the cost at this
                 // account's order.
                 if account.limit.order < local_account.limit.order
-                    || !account.limit.unit.covers(local_account.limit.unit)
+                    || !local_account.can_absorb(account.limit.unit)
                 {
                     return Err(BudgetError::IncompatibleTerms(name));
                 }

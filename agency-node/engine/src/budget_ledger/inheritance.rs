@@ -32,6 +32,7 @@ impl BudgetAccount {
         let jobs: BTreeSet<&String> = charges.map(|charge| &charge.job).collect();
         let mut heir = Self::new(self.limit);
         if !jobs.is_empty() {
+            heir.spent_per_record = self.spent_per_record;
             heir.history =
                 self.history.iter().filter(|charge| jobs.contains(&charge.job)).cloned().collect();
             heir.gaussian_by_job.clone_from(&self.gaussian_by_job);

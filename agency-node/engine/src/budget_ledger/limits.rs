@@ -71,6 +71,9 @@ pub struct BudgetStatus {
     pub unprotected: bool,
     /// Whether the budget is treated as fully spent because ledger entries were lost.
     pub written_off: bool,
+    /// Whether the unit became the person after jobs had spent budget per record. The epsilons include that spending,
+    /// but bound a person's privacy loss only for the later jobs.
+    pub spent_per_record: bool,
 }
 
 impl BudgetLimit {
@@ -155,6 +158,7 @@ impl BudgetLimit {
             delta_share: self.delta_share(delta_cost).clamp(0.0, 1.0),
             unprotected: false,
             written_off: false,
+            spent_per_record: false,
         }
     }
 }

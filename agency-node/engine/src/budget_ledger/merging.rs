@@ -135,6 +135,7 @@ impl BudgetAccount {
         self.settled = self.settled.plus(account.settled);
         self.settled_delta = self.settled_delta.plus(&account.settled_delta);
         self.written_off |= account.written_off;
+        self.spent_per_record |= account.spent_per_record;
         self.write_offs.extend(account.write_offs);
         self.open.extend(account.open);
         self.closed.extend(account.closed);

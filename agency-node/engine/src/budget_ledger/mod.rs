@@ -282,8 +282,8 @@ impl BudgetLedger {
     /// Changes the privacy unit of a dataset's account, and thus of every dataset that shares it.
     ///
     /// # Errors
-    /// If the dataset has no account, a job holds a reservation, or the account has been used. Costs cannot be
-    /// converted between units.
+    /// If the dataset has no account, a job holds a reservation, or the account has been used and the change
+    /// is not from the record to the person.
     pub fn change_unit(
         &mut self,
         dataset: &str,

@@ -239,7 +239,7 @@ impl BudgetLedger {
         Ok(())
     }
 
-    /// Changes the unit of all accounts of a budget, or of none. Nothing has been released, so dates may be declared anew.
+    /// Changes the unit of all accounts of a budget, or of none. Dates may then be declared anew, for the new unit.
     pub(super) fn apply_unit_change(
         &mut self,
         dataset: &str,
@@ -252,6 +252,13 @@ impl BudgetLedger {
         }
         let mut changed: Vec<_> = self.accounts_for(dataset, &[]).into_iter().cloned().collect();
         changed.iter_mut().try_for_each(|account| account.change_unit(dataset, unit))?;
+        // A person's rows may have been read in any open period, but the person now belongs to only one. The first account
+        // is the undivided one, from which the periods have inherited.
+        if let Some((_, periods)) = changed.split_first_mut() {
+            for other in periods.to_vec() {
+                periods.iter_mut().for_each(|account| account.spend_as_much_as(&other));
+            }
+        }
         self.accounts.extend(self.account_names(dataset, &[]).into_iter().zip(changed));
         self.fixed_dates.retain(|other| !dated.contains(other));
         Ok(())

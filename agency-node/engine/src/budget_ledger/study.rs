@@ -171,6 +171,14 @@ impl BudgetAccount {
         if self.written_off { sum.max(self.full_budget()) } else { sum }
     }
 
+    /// Returns the share of the budget that a study's jobs have spent, without what they have only reserved.
+    pub fn share_spent_by_study(&self, study: &str) -> f64 {
+        let settled = self.studies.get(study).copied().unwrap_or_default();
+        let open = self.open.values().filter(|open| open.scope_keys.iter().any(|key| key == study));
+        let spent = open.map(|open| open.charged()).fold(settled, Spent::plus);
+        self.share_of(&spent).min(self.share_of_study(study))
+    }
+
     /// Returns the charges of a study's ended jobs plus the full reservations of its unfinished jobs.
     fn study_total(&self, study: &str) -> Spent {
         let settled = self.studies.get(study).copied().unwrap_or_default();

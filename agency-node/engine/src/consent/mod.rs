@@ -13,13 +13,13 @@ pub mod passkey;
 pub mod pins;
 pub mod projects;
 pub mod requester;
-mod review;
+pub mod standing;
 pub mod statement;
 pub mod studies;
 mod validity;
 pub mod witnesses;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_catalogue::Study;
@@ -27,13 +27,13 @@ use tributary_secagg::VerifyingKey;
 
 pub use approval_set::ApprovalSummary;
 pub use columns::DerivedColumns;
+use columns::{CardLookup, keep_hidden_columns, with_derived_columns};
 use error::MAX_NAME;
 pub use error::{ApprovalError, InvalidFingerprint, InvalidName, UnreadableCard, VersionError};
 pub use judge::lapse;
 pub use judge::{ApprovalBasis, JobCase, Verdict, judge_job};
 pub use passkey::Passkey;
 pub use requester::Requester;
-pub use review::{ReviewReason, review_reasons};
 pub use statement::{Approval, SignedApproval};
 pub use studies::{StudyCase, StudyStatus, study_status};
 pub use validity::{ANY_VERSION, SHOW_HINT};
@@ -68,6 +68,10 @@ pub struct Consent {
     pub peers: BTreeMap<String, String>,
     /// The columns that each dataset's mapping derives, by dataset.
     pub derived_columns: BTreeMap<String, DerivedColumns>,
+    /// The canonical text of each withdrawn card, by dataset. Such a card still hides its hidden columns.
+    pub withdrawn_cards: BTreeMap<String, String>,
+    /// The [`standing`] set of agencies, by dataset.
+    pub standing_sets: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// A decision about one job or one study.
@@ -139,6 +143,17 @@ impl Consent {
         self.decisions.insert(hash.to_owned(), decision);
     }
 
+    /// Returns the card that decides which of a dataset's columns are hidden, given its `published` one.
+    pub fn effective_card(&self, dataset: &str, published: CardLookup) -> CardLookup {
+        let card = match published? {
+            None => {
+                studies::read_card(&self.withdrawn_cards, dataset)?.and_then(keep_hidden_columns)
+            }
+            published => published,
+        };
+        with_derived_columns(Ok(card), self.derived_columns.get(dataset))
+    }
+
     /// Whether a data steward has a key file or a passkey here.
     pub fn is_registered(&self, steward: &str) -> bool {
         self.stewards.contains_key(steward) || self.passkeys.contains_key(steward)
@@ -192,6 +207,11 @@ impl Consent {
         self.refusal(hash).filter(|_| !is_approved || self.has_ended(hash))
     }
 
+    /// Whether the latest refusal of a job or study is a revocation.
+    pub fn is_revoked(&self, hash: &str) -> bool {
+        matches!(self.refusals.get(hash), Some(Decision::Revoked { .. }))
+    }
+
     /// Returns whether a study ended before its end date, because the requester closed it or lost access. No approval
     /// can reopen it.
     pub fn has_ended(&self, hash: &str) -> bool {
@@ -199,9 +219,12 @@ impl Consent {
         matches!(self.refusals.get(hash), Some(Denied { by, .. } | Revoked { by, .. }) if by == AGGREGATOR)
     }
 
-    /// Returns the study's latest refusal, if any, followed by `reason`, which says why the study is waiting.
+    /// Returns the study's latest refusal or withdrawn approval, if any, followed by `reason`, which says why the study is
+    /// waiting.
     fn with_refusal(&self, hash: &str, reason: String) -> String {
-        self.refusal(hash).map(|refusal| format!("{refusal}; {reason}")).unwrap_or(reason)
+        let withdrawal = self.decisions.get(hash).and_then(Decision::withdrawal);
+        let earlier = withdrawal.or_else(|| self.refusal(hash));
+        earlier.map(|earlier| format!("{earlier}; {reason}")).unwrap_or(reason)
     }
 
     /// Returns the approvals of a job or study that have not been revoked, including those that are no longer valid.
@@ -222,6 +245,12 @@ impl Decision {
                 Some(format!("approval revoked by {by} at {at}: {}", self.with_message(reason)))
             }
         }
+    }
+
+    /// Describes the withdrawal of one steward's approval. Returns `None` for other decisions.
+    pub fn withdrawal(&self) -> Option<String> {
+        let Self::Withdrawn { steward, by, at, reason } = self else { return None };
+        Some(format!("the approval by {steward} was withdrawn by {by} at {at}: {reason}"))
     }
 
     /// Returns the refusal's message for the requester, if any.

@@ -41,6 +41,9 @@ pub struct Approval {
     /// For a study, whether its jobs may supply custom neural networks that no steward has seen.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_networks: bool,
+    /// For a job, whether its agencies become the dataset's [standing set](super::standing).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standing_set: bool,
     /// For a job, the hidden columns that this approval permits the job to read: those of the job's columns that the
     /// dataset card hid at signing time. Columns hidden later are not covered. `None` if the signing software did not
     /// record the hidden columns.
@@ -104,6 +107,7 @@ impl Approval {
             issued: issued.to_owned(),
             expires: expires.to_owned(),
             own_networks: false,
+            standing_set: false,
             hidden: None,
             nonce: None,
         }

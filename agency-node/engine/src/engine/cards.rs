@@ -13,7 +13,7 @@ use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
 
 use super::admission::deferral::{Deferral, Obstacle};
 use super::{Engine, Output, SplitOrigin};
-use crate::consent::columns::{CardLookup, with_derived_columns};
+use crate::consent::columns::CardLookup;
 use crate::consent::studies::read_card;
 use crate::policy::Refusal;
 
@@ -108,8 +108,7 @@ impl Engine {
         if spec.query.is_none() {
             return Ok(Vec::new());
         }
-        let derived = self.consent.derived_columns.get(&spec.dataset);
-        let card = with_derived_columns(self.card(&spec.dataset), derived).map_err(|problem| {
+        let card = self.consent.effective_card(&spec.dataset, self.card(&spec.dataset)).map_err(|problem| {
             tracing::error!(dataset = %spec.dataset, "cannot determine the hidden columns: {problem}");
             Refusal::with_detail(RefusalCode::SchemaMismatch, RefusalDetail::DatasetUnreadable)
         })?;

@@ -322,6 +322,13 @@ pub enum StateChange {
     },
     /// Another agency's key, pinned under trust on first use.
     Pinned(PeerRow),
+    /// A dataset has got its first standing set of agencies.
+    FirstStandingSet {
+        /// The dataset.
+        dataset: String,
+        /// The agencies.
+        agencies: BTreeSet<String>,
+    },
     /// A study that a data steward may decide about.
     StudyOffered {
         /// The study's hash, hex.

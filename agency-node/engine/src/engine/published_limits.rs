@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use tributary_catalogue::{Budget, Limits, Peers, PublishedPolicy, Remaining, is_publishable_name};
+use tributary_catalogue::{
+    AutomaticLimits, Budget, Limits, Peers, PublishedPolicy, Remaining, is_publishable_name,
+};
+use tributary_job::Operation;
 use tributary_job::period::Period;
 use tributary_job::plan::memory::NodeCapacity;
 use tributary_wire::limits::MAX_LIMITS_BYTES;
@@ -86,10 +89,23 @@ impl Engine {
                 prepared_mib: policy.prepared_limit_mib,
             }),
             budget,
+            automatic: self.automatic_limits(dataset),
             periods: remaining
                 .map(|whole| self.remaining_by_period(dataset, whole.is_shared, now))
                 .unwrap_or_default(),
         }
+    }
+
+    fn automatic_limits(&self, dataset: &str) -> Option<AutomaticLimits> {
+        let approval = &self.setup.policy.approval;
+        let auto = approval.auto.as_ref().filter(|_| approval.required)?;
+        let operations = Operation::ALL.into_iter().filter(|kind| auto.allows(*kind));
+        auto.datasets.iter().any(|listed| listed == dataset).then(|| AutomaticLimits {
+            agencies: self.consent.standing_sets.get(dataset).cloned().unwrap_or_default(),
+            operations: operations.map(|kind| kind.name().to_owned()).collect(),
+            max_epsilon: auto.max_epsilon,
+            max_rounds: auto.max_rounds,
+        })
     }
 
     fn remaining_by_period(

@@ -195,6 +195,16 @@ impl Approval {
 }
 
 impl Automatic {
+    /// Returns whether jobs with this kind of release may be approved automatically.
+    pub fn allows(&self, kind: Operation) -> bool {
+        match &self.operations {
+            Some(operations) => operations.contains(&kind),
+            // Queries and fairness rounds are approved automatically only if `operations` lists them, because the
+            // policy may have been written before Tributary supported them.
+            None => !kind.is_query() && !kind.compares_groups(),
+        }
+    }
+
     /// Returns whether a job with the operations in `releases` and this number of rounds is within the bounds for
     /// automatic approval, apart from `max_epsilon_per_year`, which is not checked here. `epsilon` is its planned
     /// epsilon, or `None` in privacy mode `none`. A job in that mode is approved automatically only if `modes` lists
@@ -205,13 +215,7 @@ impl Automatic {
         epsilon: Option<f64>,
         (releases, rounds): (&[Operation], u32),
     ) -> bool {
-        let allowed = |kind: &Operation| match &self.operations {
-            Some(operations) => operations.contains(kind),
-            // Queries and fairness rounds are approved automatically only if `operations` lists them, because the
-            // policy may have been written before Tributary supported them.
-            None => !kind.is_query() && !kind.compares_groups(),
-        };
-        releases.iter().all(allowed)
+        releases.iter().all(|kind| self.allows(*kind))
             && self.datasets.contains(&spec.dataset)
             && self.modes.contains(&spec.privacy.mode)
             && epsilon.is_none_or(|epsilon| epsilon <= self.max_epsilon)

@@ -4,6 +4,7 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Seek as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
+use tributary_files::PRIVATE;
 
 use tempfile::NamedTempFile;
 
@@ -13,8 +14,6 @@ pub const STANDARD_OUTPUT: &str = "-";
 /// Who may read an output.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Protection {
-    /// A new file has the usual permissions, and an existing one keeps its own.
-    Usual,
     /// Only the owner can read a new file. An existing one keeps its permissions.
     Private,
     /// As `Private`, but an existing file loses the permissions for others that a model file with this mode lacks.
@@ -37,14 +36,10 @@ enum Pending {
 }
 
 impl Protection {
-    fn mode_of_new_file(self) -> u32 {
-        if matches!(self, Self::Usual) { 0o666 } else { 0o600 }
-    }
-
     /// Returns the permissions of a file that has had those of `old`.
     fn restrict(self, old: &Metadata) -> fs::Permissions {
         match self {
-            Self::Usual | Self::Private => old.permissions(),
+            Self::Private => old.permissions(),
             Self::LikeModel(mode) => fs::Permissions::from_mode(old.mode() & (mode | !0o077)),
         }
     }
@@ -55,7 +50,7 @@ impl Destination {
     pub fn begin(path: &Path, protection: Protection) -> io::Result<Self> {
         let beside = match fs::symlink_metadata(path) {
             _ if path == Path::new(STANDARD_OUTPUT) => None,
-            Err(_) => Some(create_beside(path, protection.mode_of_new_file())?),
+            Err(_) => Some(create_beside(path)?),
             Ok(old) if old.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
             Ok(old) if old.is_file() && old.nlink() == 1 => {
                 // Renaming would replace a file that this user may not write.
@@ -102,21 +97,24 @@ impl Destination {
                 })?;
             }
         }
-        let (mut options, mode) = (File::options(), self.protection.mode_of_new_file());
-        let mut target =
-            options.mode(mode).write(true).create(true).truncate(true).open(&self.path)?;
+        let mut target = File::options()
+            .mode(PRIVATE)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(&self.path)?;
         // An empty file, unlike the start of a table, is no valid output. A pipe cannot be emptied.
         io::copy(&mut spooled, &mut target).map(drop).inspect_err(|_| _ = target.set_len(0))
     }
 }
 
-fn create_beside(path: &Path, mode: u32) -> io::Result<NamedTempFile> {
+fn create_beside(path: &Path) -> io::Result<NamedTempFile> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let mut builder = tempfile::Builder::new();
     builder
         .prefix(".predictions-")
         .suffix(".partial")
-        .permissions(fs::Permissions::from_mode(mode));
+        .permissions(fs::Permissions::from_mode(PRIVATE));
     builder.tempfile_in(folder.unwrap_or(Path::new("."))).map_err(|error| error.kind().into())
 }
 
@@ -126,7 +124,7 @@ fn create_successor(
     old: &Metadata,
     protection: Protection,
 ) -> io::Result<NamedTempFile> {
-    let file = create_beside(path, 0o600)?;
+    let file = create_beside(path)?;
     fchown(file.as_file(), Some(old.uid()), Some(old.gid()))?;
     file.as_file().set_permissions(protection.restrict(old))?;
     Ok(file)

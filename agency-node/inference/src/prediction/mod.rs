@@ -156,11 +156,11 @@ fn write_rows(
     let out = &request.out;
     let protection = if adapted.is_some() {
         // The header names the agency's own classes, and the values come from its records without noise.
-        Protection::LikeModel(model_path.metadata().map_or(0o600, |model| model.mode()))
-    } else if source.as_records().is_some() {
-        Protection::Private
+        Protection::LikeModel(
+            model_path.metadata().map_or(tributary_files::PRIVATE, |model| model.mode()),
+        )
     } else {
-        Protection::Usual
+        Protection::Private
     };
     let destination = Destination::begin(out, protection).map_err(InferenceError::io(out))?;
     let output = Output::begin((out, destination.file()), reader.id_names(), coder, layout);

@@ -130,7 +130,8 @@ impl Stored {
         }
         let pending = tributary_files::with_suffix(path, ".new");
         tributary_files::if_exists(std::fs::remove_file(&pending))?;
-        tributary_files::create_new(&pending, 0o600)?.write_all(&serde_json::to_vec(self)?)?;
+        tributary_files::create_new(&pending, tributary_files::PRIVATE)?
+            .write_all(&serde_json::to_vec(self)?)?;
         Ok(std::fs::rename(&pending, path)?)
     }
 }

@@ -123,7 +123,11 @@ impl FeatureSet {
 
     fn describe(&self, description: &Description) -> io::Result<()> {
         let text = serde_json::to_vec(description)?;
-        tributary_files::replace(&self.folder.join(DESCRIPTION_FILE), &text, Some(0o600))
+        tributary_files::replace(
+            &self.folder.join(DESCRIPTION_FILE),
+            &text,
+            Some(tributary_files::PRIVATE),
+        )
     }
 
     /// Also deletes the journals of interrupted preparations.

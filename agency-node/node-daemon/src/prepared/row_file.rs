@@ -28,7 +28,7 @@ pub(super) struct RowFile {
 impl RowFile {
     /// Creates a file whose committed rows survive a crash.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
-        tributary_files::create_new(path, 0o600)?;
+        tributary_files::create_new(path, tributary_files::PRIVATE)?;
         Self::connect(path)?.initialise("")
     }
 

@@ -143,9 +143,9 @@ fn update(
     lock.lock()?;
     let earlier = Baseline::read(data_dir, name);
     let changed = change(&earlier);
-    let written = serde_json::to_vec(&changed)
-        .map_err(io::Error::from)
-        .and_then(|text| tributary_files::replace(&path_of(data_dir, name), &text, Some(0o600)));
+    let written = serde_json::to_vec(&changed).map_err(io::Error::from).and_then(|text| {
+        tributary_files::replace(&path_of(data_dir, name), &text, Some(tributary_files::PRIVATE))
+    });
     // A trainer program that is being started shares the descriptor for a moment.
     lock.unlock()?;
     written.map(|()| earlier.rows)

@@ -25,7 +25,7 @@ pub struct Inputs {
     pub(super) salt: Vec<u8>,
     /// Changes with each of the agency's statements about identifiers, which are in no registration or card.
     pub(super) last_command: Option<i64>,
-    /// A problem for each further budget whose records are not stated to be new.
+    /// A problem for each statement about a dataset that the agency has not made.
     pub unstated: Vec<Problem>,
     /// The retired and withdrawn datasets.
     closed: BTreeSet<String>,
@@ -44,9 +44,10 @@ impl Inputs {
         let entries = storage.ledger_entries().await?;
         let replay = move || {
             let ledger = BudgetLedger::replay(&entries)?;
-            anyhow::Ok((unstated::find(&entries, &ledger), ledger))
+            anyhow::Ok((unstated::find_budgets(&entries, &ledger), ledger))
         };
-        let (unstated, ledger) = tokio::task::spawn_blocking(replay).await??;
+        let (mut unstated, ledger) = tokio::task::spawn_blocking(replay).await??;
+        unstated.extend(unstated::find_units(&storage.unasked_units().await?, &ledger));
         let (retired, withdrawn) = (storage.retired().await?, storage.withdrawn().await?);
         Ok(Self {
             dir,

@@ -97,7 +97,11 @@ impl Stored {
         let _writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
         let mut stored = Self::read(data_dir);
         change(&mut stored);
-        tributary_files::replace(&data_dir.join(FILE), &serde_json::to_vec(&stored)?, Some(0o600))
+        tributary_files::replace(
+            &data_dir.join(FILE),
+            &serde_json::to_vec(&stored)?,
+            Some(tributary_files::PRIVATE),
+        )
     }
 }
 

@@ -41,4 +41,7 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (260, "first months", include_str!("../../migrations/0260_first_months.sql")),
     (270, "state files", include_str!("../../migrations/0270_state_files.sql")),
     (280, "changing tables", include_str!("../../migrations/0280_changing_tables.sql")),
+    (290, "standing sets", include_str!("../../migrations/0290_standing_sets.sql")),
+    (291, "withdrawn cards", include_str!("../../migrations/0291_withdrawn_cards.sql")),
+    (292, "unasked units", include_str!("../../migrations/0292_unasked_units.sql")),
 ];

@@ -286,7 +286,9 @@ fn clone_change(change: &StateChange) -> StateChange {
         StateChange::Requested { job, manifest, at } => {
             StateChange::Requested { job: job.clone(), manifest: manifest.clone(), at: at.clone() }
         }
-        StateChange::Pinned(_) => panic!("this test federation does not pin keys"),
+        StateChange::Pinned(_) | StateChange::FirstStandingSet { .. } => {
+            panic!("this test federation has no pins and no automatic approval")
+        }
         StateChange::StudyOffered { .. } | StateChange::StudyEnded { .. } => {
             panic!("this test federation has no studies")
         }

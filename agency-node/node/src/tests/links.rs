@@ -41,7 +41,7 @@ async fn a_link_to_the_table_of_another_budget_is_not_read_until_they_are_merged
     agency.write("e.csv", &part(100..210, DATE));
     agency.point("latest.csv", "d.csv");
     agency.register(&format!("--path {}", agency.path("latest.csv")), COLUMNS).await;
-    let add = format!("dataset add e --path {} --new-records", agency.path("e.csv"));
+    let add = format!("dataset add e --path {} --no-person --new-records", agency.path("e.csv"));
     agency.run(&add).await.unwrap();
     agency.point("latest.csv", "e.csv");
     let problem = agency.load_for_job().await.unwrap_err().to_string();
@@ -57,7 +57,9 @@ async fn a_path_is_corrected_with_the_checks_of_a_registration_and_no_new_budget
     agency.write("january.csv", &part(0..100, DATE));
     agency.write("e.csv", &part(200..300, DATE));
     agency.register(&format!("--path {}", agency.path("january.csv")), COLUMNS).await;
-    let add = |name: &str, file: &str| format!("dataset add {name} --path {}", agency.path(file));
+    let add = |name: &str, file: &str| {
+        format!("dataset add {name} --path {} --no-person", agency.path(file))
+    };
     agency.run(&add("e", "e.csv")).await.unwrap();
     // A script that repeats the registration through a link keeps working.
     agency.point("latest.csv", "january.csv");

@@ -129,7 +129,10 @@ async fn a_table_under_two_budgets_is_open_until_they_are_merged() {
     agency.write("d.csv", &part(0..100, "2025-03-15"));
     agency.write("e.csv", &part(100..200, "2025-03-15"));
     agency.register(&format!("--path {}", path("d.csv")), COLUMNS).await;
-    agency.run(&format!("dataset add e --path {} --new-records", path("e.csv"))).await.unwrap();
+    agency
+        .run(&format!("dataset add e --path {} --no-person --new-records", path("e.csv")))
+        .await
+        .unwrap();
     agency.write("d.csv", &part(100..200, "2025-03-15"));
     let remedy = agency.expect_open("two_budgets", true).await.remedy;
     agency.take(&[Follow("dataset share-budget d --with e", "")], &remedy).await;

@@ -75,7 +75,8 @@ impl Agency {
     }
 
     async fn register(&self, options: &str, columns: &str) {
-        self.run(&format!("dataset add d {options}")).await.unwrap();
+        let unit = if options.contains("--unit") { "" } else { "--no-person" };
+        self.run(&format!("dataset add d {options} {unit}")).await.unwrap();
         let card = self.root.path().join("card.toml");
         std::fs::write(&card, format!("{CARD}{columns}")).unwrap();
         self.run(&format!("dataset card d --set {}", card.display())).await.unwrap();

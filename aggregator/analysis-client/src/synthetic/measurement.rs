@@ -13,6 +13,7 @@ use tributary_analysis_rounds::{Context, VariableKind};
 use tributary_catalogue::ColumnCard;
 
 use super::card::describe_column;
+use super::rare;
 use crate::{ColumnInfo, ColumnKind, Schema};
 
 /// The version of the saved file's format. Version 1 lacks the columns' cards.
@@ -102,7 +103,7 @@ impl Measurement {
     }
 
     /// Combines decoded counts with the context in which they were measured.
-    pub(super) fn from_counts(schema: &Schema, context: &Context, counts: Counts) -> Self {
+    pub(super) fn from_counts(schema: &Schema, context: &Context, mut counts: Counts) -> Self {
         let columns = context.variables.iter().map(|variable| Column {
             name: variable.name.clone(),
             is_date: schema
@@ -115,7 +116,17 @@ impl Measurement {
             },
             card: schema.column(&variable.name).ok().and_then(describe_column),
         });
-        Self::new(schema, columns.collect(), counts, context.is_exact)
+        let mut columns = Vec::from_iter(columns);
+        let rows_per_unit = f64::from(context.records_per_person.unwrap_or(1));
+        // The first tables are the one-way tables, in the order of the columns.
+        for ((column, binned), totals) in
+            columns.iter_mut().zip(&mut counts.columns).zip(&counts.tables)
+        {
+            if schema.column(&column.name).is_ok_and(|column| column.is_proposed) {
+                rare::hide(column, binned, totals, rows_per_unit);
+            }
+        }
+        Self::new(schema, columns, counts, context.is_exact)
     }
 
     fn new(schema: &Schema, columns: Vec<Column>, counts: Counts, is_exact: bool) -> Self {

@@ -5,6 +5,7 @@ mod card;
 mod dates;
 mod folder;
 mod measurement;
+mod rare;
 mod report;
 mod rows;
 #[cfg(test)]

@@ -14,7 +14,8 @@ use crate::{Forecast, Outcome, Report};
 
 const NOTICE: &str = "Synthetic rows are for preparing analyses, not for conclusions. Run the finished analysis on the real data.";
 
-const LOCAL_WARNING: &str = "The bounds and the lists of values were taken from the local files, so they are not protected.";
+const LOCAL_WARNING: &str = "The bounds and the frequent values were taken from the local files, so they are not protected. Rare values \
+    that no card lists were replaced.";
 
 const EXACT_WARNING: &str = "The counts have no noise, so the synthetic rows and the measurement have no privacy protection.";
 
@@ -39,8 +40,8 @@ then run it on the real data. Estimates, intervals and p-values from these rows 
 - `TABLE.measurement.json`, if present, has the counts that were measured. `tributary synthesize --from-measurement FILE
   --out DIR` makes more rows from it at no privacy cost. Rows made with `--from-cards` have independent columns instead.
 
-If a table was made from local files (`--data`), its bounds, lists of values and row counts were taken from those files
-and are not protected. If it was made with `--epsilon none`, nothing in it is protected.
+If a table was made from local files (`--data`), its bounds, frequent values and row counts were taken from those files
+and are not protected. Rare categories that no card lists are written as `(other)`. If it was made with `--epsilon none`, nothing in it is protected.
 ";
 
 /// One agency's file.

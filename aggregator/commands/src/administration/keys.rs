@@ -36,7 +36,7 @@ impl KeysCommand {
         // Log the export first, so that none can be missing from the audit log.
         Actor::local(&dir)?.log_event(&dir.store().await?, AuditEvent::KeysExported).await?;
         let Some(out) = out else { return Ok(std::io::stdout().write_all(document.as_bytes())?) };
-        let file = tributary_files::create_new(&out, 0o600);
+        let file = tributary_files::create_new(&out, tributary_files::PRIVATE);
         let written = file.and_then(|mut file| file.write_all(document.as_bytes()));
         written.with_context(|| format!("creating {}", out.display()))
     }

@@ -26,6 +26,16 @@ impl Client {
         spec: &WrittenJob,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
+        self.submit_with_sql(spec, from_job, "").await
+    }
+
+    /// Like [`Self::submit`], with the SQL from which a query was compiled.
+    pub(crate) async fn submit_with_sql(
+        &mut self,
+        spec: &WrittenJob,
+        from_job: Option<&str>,
+        sql: &str,
+    ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
         self.check_version().await?;
         let mut spec = with_base_stages(spec)?;
         if from_job.is_some() {
@@ -39,6 +49,7 @@ impl Client {
         }
         let request = v1::SubmitJobRequest::from(SubmitJob {
             job_toml: spec.to_toml()?,
+            sql: sql.to_owned(),
             from_job: from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?,
             manifest_version: MANIFEST_VERSION,
         });

@@ -2,6 +2,7 @@
 //! job.
 
 use tributary_control_plane::planning::selection::AgencyChoice;
+use tributary_control_plane::query::driver::Reuse;
 use tributary_job::period::Period;
 
 /// The options that queries, analyses and evaluations take at real agencies.
@@ -16,8 +17,8 @@ pub struct RemoteArgs {
     pub(super) project: Option<String>,
     #[command(flatten)]
     pub(super) roster: AgencyArgs,
-    /// Run again, at the full privacy cost. Without this option, a repeated request returns its earlier result at no
-    /// cost.
+    /// Run again, at the full privacy cost. Without this option, a repeated request stops and names the job with its
+    /// earlier result, which may be outdated.
     #[arg(long)]
     pub(super) again: bool,
 }
@@ -37,6 +38,13 @@ pub struct AgencyArgs {
     /// [default: all periods that the agencies have opened for use].
     #[arg(long, value_name = "PERIODS", value_delimiter = ',')]
     periods: Vec<Period>,
+}
+
+impl RemoteArgs {
+    /// Returns which earlier job may answer the request. `job` is the one that the user has named.
+    pub(super) fn reuse<'a>(&self, job: Option<&'a str>) -> Reuse<'a> {
+        if self.again { Reuse::Never } else { job.map_or(Reuse::Allowed, Reuse::Job) }
+    }
 }
 
 impl AgencyArgs {

@@ -3,17 +3,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use tributary_analysis_client::describe_way_out;
 use tributary_analysis_client::evaluation::{
     Candidate, EvaluateArgs, EvaluatedDataset, Evaluation, FinishedJob, JOB_NAME, read_card,
 };
 use tributary_arguments::Wait;
 use tributary_control_plane::catalogue::Entry;
+use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::models::predecessor::SEEN_HOLDOUT;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
+use tributary_control_plane::query::driver::doubt_stored;
 use tributary_drafting::{JobOptions, TuningOptions};
 use tributary_job::{Operation, WrittenJob};
-use tributary_messages::{Diagnostic, Level, note, warning};
+use tributary_messages::{Diagnostic, Level, note, warning, withheld};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_store::JobState;
 use tributary_value::calendar::Moment;
@@ -63,6 +66,9 @@ pub struct Evaluate {
     target: TargetArgs,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     remote: RemoteArgs,
+    /// Show the earlier result of the same command, at no cost. JOB is the identifier of one of its jobs.
+    #[arg(long, value_name = "JOB", conflicts_with_all = ["again", "plan"], help_heading = AGENCIES_HEADING)]
+    job: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     wait: Wait,
 }
@@ -178,7 +184,16 @@ impl Evaluate {
             spec.name = format!("{JOB_NAME}-{}", hash.get(..NAME_DIGITS).unwrap_or_default());
             specs.push(Submission { spec, parent });
         }
-        let (ids, new_jobs) = self.submit(&mut client, &specs).await?;
+        let earlier = self.find_earlier(&mut client, &specs).await?;
+        if let Some(doubt) = self.doubt_earlier(&earlier)? {
+            withheld::decide(
+                std::slice::from_ref(&doubt),
+                args.show_withheld,
+                &describe_way_out(None),
+            )?;
+            evaluation.doubts.push(doubt);
+        }
+        let (ids, new_jobs) = Self::submit(&mut client, &specs, &earlier).await?;
 
         let wait = Wait::at_most(self.wait.timeout().unwrap_or(DEFAULT_WAIT));
         let (mut finished, mut tables, mut times) = (Vec::new(), BTreeSet::new(), Vec::new());
@@ -222,21 +237,49 @@ impl Evaluate {
         }
     }
 
-    /// Submits the jobs that the user has not submitted before, and returns all jobs' identifiers with the number of
-    /// new ones. If one is refused, those that were just submitted are cancelled.
-    async fn submit(
+    /// Returns the user's latest job for each submission, unless there is none or --again is given.
+    async fn find_earlier(
         &self,
         client: &mut Client,
         specs: &[Submission],
+    ) -> Result<Vec<Option<JobStatus>>> {
+        let mut jobs = if self.remote.again { Vec::new() } else { client.jobs().await? };
+        jobs.retain(|job| job.submitter == client.member && job.state != JobState::Failed);
+        let find = |submission: &Submission| {
+            let same = jobs.iter().filter(|job| job.name == submission.spec.name);
+            let named = same.clone().find(|job| Some(&job.id) == self.job.as_ref());
+            named.or_else(|| same.clone().next_back()).cloned()
+        };
+        Ok(specs.iter().map(find).collect())
+    }
+
+    /// Returns the doubt about finished jobs that the user has not named. A wait that is resumed raises none.
+    fn doubt_earlier(&self, earlier: &[Option<JobStatus>]) -> Result<Option<String>> {
+        let found = || earlier.iter().flatten();
+        if let Some(named) = &self.job {
+            ensure!(
+                found().any(|job| job.id == *named),
+                "job {named} is not part of this evaluation"
+            );
+            return Ok(None);
+        }
+        let is_resumed =
+            earlier.iter().all(Option::is_some) && found().any(|job| job.state != JobState::Done);
+        let finished = found().find(|job| job.state == JobState::Done).filter(|_| !is_resumed);
+        Ok(finished.map(|job| {
+            doubt_stored(&job.id, job.submitted_at.split('T').next().unwrap_or_default())
+        }))
+    }
+
+    /// Submits the jobs that have no `earlier` one, and returns all jobs' identifiers with the number of new ones. If one is
+    /// refused, those that were just submitted are cancelled.
+    async fn submit(
+        client: &mut Client,
+        specs: &[Submission],
+        earlier: &[Option<JobStatus>],
     ) -> Result<(Vec<String>, usize)> {
-        let earlier = if self.remote.again { Vec::new() } else { client.jobs().await? };
         let (mut ids, mut submitted) = (Vec::new(), Vec::<String>::new());
-        for Submission { spec, parent } in specs {
-            let same = earlier.iter().rfind(|job| {
-                job.name == spec.name
-                    && job.submitter == client.member
-                    && job.state != JobState::Failed
-            });
+        for (Submission { spec, parent }, same) in specs.iter().zip(earlier) {
             if let Some(job) = same {
                 note!(
                     "job_reused",

@@ -107,7 +107,10 @@ impl StudyCommand {
                 let mut client = target.open().await?;
                 let waited = waiting::for_study(&mut client, &study, wait).await;
                 let status = client.study(&study).await?;
-                output::print_item(output, &status, &status.sections()).and(waited)
+                let spending = client.study_spending(&status.hash, &[]).await?.unwrap_or_default();
+                let [request, decisions] = status.sections();
+                let request = request.facts([("budget", spending.describe(status.study.epsilon))]);
+                output::print_item(output, &status, &[request, decisions]).and(waited)
             }
             Self::Status { study: None, output, wait } => {
                 ensure!(

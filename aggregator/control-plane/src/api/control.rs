@@ -126,6 +126,7 @@ impl ControlService {
         )
         .await?;
         self.location.wake_scheduler();
+        submission::keep_sql(&self.store, &accepted.id, &spec.outline(), &parsed.sql).await;
         // The job is queued already, so a failure to describe its status is ignored.
         accepted.notes.extend(match self.location {
             ServiceLocation::NotRunning => {
@@ -513,10 +514,9 @@ impl ControlService {
         request: Request<v1::JobRequest>,
     ) -> Result<(Caller, StoredJob), Status> {
         let (caller, id): (_, JobName) = parse_request(request)?;
-        let job = releases::resolve_job(&self.view(&caller), id.as_str()).await?;
-        if let Some(member) = caller.member() {
-            studies::check_results(&self.store, &job, member).await?;
-        }
+        let view = self.view(&caller);
+        let job = releases::resolve_job(&view, id.as_str()).await?;
+        studies::check_results(&view, &job).await?;
         Ok((caller, job))
     }
 }

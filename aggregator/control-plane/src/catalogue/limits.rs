@@ -60,7 +60,13 @@ impl VisibleLimits {
     }
 
     /// The limits of one dataset as JSON. If the agency publishes none, the object has only `unreviewed_colluders`.
-    pub(super) fn json_for_dataset(&self, agency: &str, dataset: &str) -> Option<Vec<u8>> {
+    /// `visible` has the agencies whose offer of the dataset the user may see.
+    pub(super) fn json_for_dataset(
+        &self,
+        agency: &str,
+        dataset: &str,
+        visible: &BTreeMap<String, String>,
+    ) -> Option<Vec<u8>> {
         let published = self.published.get(agency)?;
         let Some(mut limits) = published.limits.get(dataset).cloned() else {
             // Every job tolerates one colluder.
@@ -68,6 +74,9 @@ impl VisibleLimits {
                 Some(published.peers.as_ref()?.unreviewed_colluders).filter(|count| *count > 1)?;
             return Some(serde_json::json!({ COLLUDERS_KEY: count }).to_string().into_bytes());
         };
+        if let Some(automatic) = &mut limits.automatic {
+            automatic.agencies.retain(|member| visible.contains_key(member));
+        }
         if let Some(Budget { remaining, .. }) = &mut limits.budget {
             // The limits do not say which datasets share a budget, so assume that a shared budget may be spent through
             // any of the agency's datasets.
@@ -106,6 +115,14 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     allowed
         .extend(limits.project_required.then(|| "only jobs that belong to a project".to_owned()));
     lines.push(("allows", allowed.join("; ")));
+    lines.extend(limits.automatic.as_ref().map(|automatic| {
+        let agencies = match Vec::from_iter(automatic.agencies.iter().cloned()) {
+            names if names.is_empty() => "all agencies".to_owned(),
+            names => names.join(", "),
+        };
+        let (operations, epsilon) = (list(&automatic.operations), automatic.max_epsilon);
+        ("automatic", format!("{operations} up to epsilon {epsilon}, with {agencies} in the sum"))
+    }));
     let Limits { max_parameters, max_local_epochs, max_cells, .. } = limits;
     let sizes = format!(
         "at most {max_parameters} parameters, {max_local_epochs} local epochs, {max_cells} sums per query"

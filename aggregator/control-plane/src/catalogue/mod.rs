@@ -115,9 +115,10 @@ async fn entry_builder(
     Ok(move |offered: OfferedDataset| {
         // An agency that has not connected yet is assumed to be up to date.
         let version = versions.get(&offered.agency).copied().unwrap_or(MANIFEST_VERSION);
-        let untrusted = limits.untrusted(&offered.agency, fingerprints.get(&offered.dataset)?);
+        let holders = fingerprints.get(&offered.dataset)?;
+        let untrusted = limits.untrusted(&offered.agency, holders);
         Some(Entry::from_report(CatalogueEntry {
-            limits: limits.json_for_dataset(&offered.agency, &offered.dataset),
+            limits: limits.json_for_dataset(&offered.agency, &offered.dataset, holders),
             agency: offered.agency.parse().ok()?,
             dataset: offered.dataset.parse().ok()?,
             declared_records: offered.records,

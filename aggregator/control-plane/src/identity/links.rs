@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use tributary_daemon::web::DOUBLE_CLICK;
 use tributary_store::Store;
 use tributary_transport::Member;
 use tributary_wire::control::PortalLink;
@@ -52,13 +53,34 @@ pub async fn issue_link(
 
 /// Consumes the link with this secret. Returns the member that it signs in, or `None` if the link is invalid.
 ///
+/// After a double click, a browser discards the first response and its cookie. `page` is a random text that identifies one
+/// rendering of the link's page, whose form may therefore be sent again for a few seconds.
+///
 /// # Errors
 /// From the store.
-pub async fn redeem_link(store: &Store, secret: &str) -> Result<Option<Member>, OperationError> {
+pub async fn redeem_link(
+    store: &Store,
+    secret: &str,
+    page: &str,
+) -> Result<Option<Member>, OperationError> {
     // The semaphore is never closed, so this cannot fail.
     let _permit = REDEMPTIONS.acquire().await;
-    let member = store.take_link(&hash(secret), unix_now()).await?;
+    let (now, repetition) = (unix_now(), hash_repetition(secret, page));
+    let member = match store.take_link(&hash(secret), now).await? {
+        Some(member) if !page.is_empty() => {
+            store
+                .put_link(&repetition, &member, now + DOUBLE_CLICK.as_secs().cast_signed(), now)
+                .await?;
+            Some(member)
+        }
+        Some(member) => Some(member),
+        None => store.find_link(&repetition, now).await?,
+    };
     Ok(member.and_then(|member| member.parse().ok()))
+}
+
+fn hash_repetition(secret: &str, page: &str) -> [u8; 32] {
+    tributary_secagg::hash("tributary/portal-link-page/v1", &[secret.as_bytes(), page.as_bytes()]).0
 }
 
 fn hash(secret: &str) -> [u8; 32] {

@@ -30,7 +30,7 @@ pub const STATES: [(&str, &[JobState]); 6] = [
 /// Criteria for selecting jobs. An empty field matches every job.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JobFilter {
-    /// Search words. Each must occur in at least one of the job's name, identifier, dataset, purpose and submitter.
+    /// Search words. Each must occur in at least one of the job's name, identifier, dataset, purpose, SQL and submitter.
     pub words: String,
     /// The job's dataset.
     pub dataset: String,
@@ -44,8 +44,8 @@ pub struct JobFilter {
 
 /// The fields of a job that a filter examines.
 struct FilterFields<'a> {
-    /// The fields that are searched for words: identifier, name, dataset, purpose and submitter.
-    texts: [&'a str; 5],
+    /// The fields that are searched for words: identifier, name, dataset, purpose, SQL and submitter.
+    texts: [&'a str; 6],
     dataset: &'a str,
     submitter: &'a str,
     state: JobState,
@@ -74,16 +74,16 @@ impl JobFilter {
 
     /// Whether the job that a [`JobStatus`] describes matches the filter.
     pub fn matches(&self, job: &JobStatus) -> bool {
-        let JobStatus { id, name, dataset, purpose, submitter, .. } = job;
-        let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
+        let JobStatus { id, name, dataset, purpose, sql, submitter, .. } = job;
+        let texts = [id, name, dataset, purpose, sql, submitter].map(String::as_str);
         let (state, retired) = (job.state, job.retired);
         self.matches_fields(&FilterFields { texts, dataset, submitter, state, retired })
     }
 
     /// Whether a job's summary matches the filter.
     pub fn matches_listed(&self, job: &ListedJob) -> bool {
-        let ListedJob { id, name, submitter, topic: Topic { dataset, purpose }, .. } = job;
-        let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
+        let ListedJob { id, name, submitter, topic: Topic { dataset, purpose, sql }, .. } = job;
+        let texts = [id, name, dataset, purpose, sql, submitter].map(String::as_str);
         let (state, retired) = (job.state, job.retired);
         self.matches_fields(&FilterFields { texts, dataset, submitter, state, retired })
     }
@@ -134,7 +134,11 @@ pub async fn list_jobs(view: &View) -> Result<Vec<ListedJob>, StoreError> {
     let without_dataset = jobs.iter_mut().filter(|job| job.topic.dataset.is_empty());
     for job in without_dataset.take(TOPIC_BATCH_SIZE as usize) {
         if let Some(row) = store.job(&job.id).await? {
-            job.topic = StoredJob::new(row).topic();
+            let topic = StoredJob::new(row).topic();
+            job.topic.dataset = topic.dataset;
+            if view.audience().includes(&job.submitter, job.project.as_deref()) {
+                job.topic.purpose = topic.purpose;
+            }
         }
     }
     Ok(jobs)

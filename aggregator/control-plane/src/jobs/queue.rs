@@ -18,7 +18,7 @@ use crate::error::OperationError;
 use crate::jobs::status::{JobStatus, describe_write_failure};
 use crate::jobs::{StoredJob, job_list, job_names};
 use crate::unix_now;
-use crate::view::{JobVisibility, View};
+use crate::view::{Audience, JobVisibility, View};
 
 /// The longest wait for the scheduler's first decision on a new job.
 const MAX_DECISION_WAIT: Duration = Duration::from_millis(1500);
@@ -38,6 +38,7 @@ pub struct QueuePositions {
     refusing_since: BTreeMap<String, i64>,
     revoked_agencies: Vec<String>,
     visibility: JobVisibility,
+    audience: Audience,
 }
 
 impl QueuePositions {
@@ -66,12 +67,23 @@ impl QueuePositions {
         let agencies = if queue.is_empty() { Vec::new() } else { store.agencies().await? };
         let revoked = agencies.into_iter().filter(|agency| agency.revoked_at.is_some());
         let revoked_agencies = revoked.map(|agency| agency.name).collect();
-        Ok(Self { queue, retired, revoked_agencies, lost, stalled, refusing_since, visibility })
+        let audience = view.audience();
+        Ok(Self {
+            queue,
+            retired,
+            revoked_agencies,
+            lost,
+            stalled,
+            refusing_since,
+            visibility,
+            audience,
+        })
     }
 
-    /// Returns a job's status with its queue position, but without its project.
+    /// Returns a job's status with its queue position.
     pub fn status(&self, job: &StoredJob) -> JobStatus {
-        self.status_with_topic(job, job.topic(), None)
+        let project = job.spec().ok().and_then(|spec| spec.project.clone());
+        self.status_with_topic(job, job.topic(), project)
     }
 
     /// Returns a job's status using the given topic (dataset and purpose) and project. Passing them in avoids parsing
@@ -84,6 +96,11 @@ impl QueuePositions {
     ) -> JobStatus {
         let mut status = JobStatus::with_topic(job, topic);
         status.retired = self.retired.contains(&job.id);
+        status.restricted = !self.audience.includes(&job.submitter, project.as_deref());
+        if status.restricted {
+            status.purpose.clear();
+            status.sql.clear();
+        }
         status.project = project;
         status.lost_objects = self.lost.get(&job.id).cloned().unwrap_or_default();
         status.texts_mut().for_each(|text| *text = self.visibility.redact(text));
@@ -162,7 +179,8 @@ pub async fn status(view: &View, id: &str) -> Result<JobStatus, OperationError> 
 /// From the store.
 pub async fn status_of(view: &View, job: &StoredJob) -> Result<JobStatus, OperationError> {
     let project = view.store().project_of(&job.id).await?;
-    Ok(JobStatus { project, ..QueuePositions::load(view).await?.status(job) })
+    let topic = Topic { sql: view.store().sql_of(&job.id).await?, ..job.topic() };
+    Ok(QueuePositions::load(view).await?.status_with_topic(job, topic, project))
 }
 
 /// Returns notes on why a newly queued job is waiting. There are none if it starts, or if the scheduler has not decided

@@ -45,6 +45,12 @@ pub struct JobStatus {
     /// The query or the job's purpose, as written by its author.
     #[serde(default)]
     pub purpose: String,
+    /// The SQL of a query, if its submitter has sent it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub sql: String,
+    /// Whether the job's purpose and results are kept from the user, because the job is another researcher's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restricted: bool,
     /// The submission time, as in `2026-12-22T14:03:00Z`.
     #[serde(default)]
     pub submitted_at: String,
@@ -218,6 +224,8 @@ impl JobStatus {
             dataset: topic.dataset,
             project: None,
             purpose: topic.purpose,
+            sql: topic.sql,
+            restricted: false,
             submitted_at: format_utc(job.submitted_at),
             submitter: job.submitter.clone(),
             state: job.state,
@@ -410,6 +418,7 @@ impl JobStatus {
             ("dataset", self.dataset.clone()),
             ("project", self.project.clone().unwrap_or_default()),
             ("purpose", self.purpose.clone()),
+            ("SQL", self.sql.clone()),
             ("submitted by", self.describe_submission()),
             ("continues", self.from_job.clone().unwrap_or_default()),
             ("reason", self.reason.clone()),

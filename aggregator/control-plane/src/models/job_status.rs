@@ -10,10 +10,11 @@ use crate::jobs::status::{JobStatus, ListedModel};
 use crate::models::fairness::results_visible_to;
 use crate::models::lineage::table_versions::TableVersions;
 use crate::models::{lineage, published_sums};
+use crate::studies;
 use crate::view::View;
 
-/// Returns a job's status. For a completed or failed job with fairness results, the status includes those results and
-/// the job file.
+/// Returns a job's status, with its results if `member` may have them. For a completed or failed job with fairness results,
+/// these include the job file.
 ///
 /// # Errors
 /// As [`resolve_job`](crate::jobs::job_names::resolve_job) and [`results_visible_to`].
@@ -25,6 +26,19 @@ pub async fn status(
     let view = &View::for_caller(store, member);
     let job = super::releases::resolve_job(view, id).await?;
     let mut status = queue::status_of(view, &job).await?;
+    if matches!(status.state, JobState::Done | JobState::Failed) && !job.is_known_query() {
+        let listed =
+            Box::pin(super::releases::list(view, member, &job.id)).await.unwrap_or_default();
+        status.release = listed.into_iter().next().map(|release| ListedModel {
+            model: release.address(),
+            state: release.state().to_owned(),
+            description: release.describe_state(),
+            quality: release.quality,
+        });
+    }
+    if !studies::may_have_results(view, &job).await? {
+        return Ok(status);
+    }
     status.recovery = Recovery::load(store, &job).await?.map(|kept| kept.for_viewer(&job, member));
     if matches!(status.state, JobState::Done | JobState::Failed)
         && let Some(results) = results_visible_to(store, &job, member).await?
@@ -85,16 +99,6 @@ pub async fn status(
     if status.state == JobState::Done {
         let versions = TableVersions::load(store, &job.id).await;
         status.tables_hash = versions.ok().and_then(|versions| versions.digest());
-    }
-    if matches!(status.state, JobState::Done | JobState::Failed) && !job.is_known_query() {
-        let listed =
-            Box::pin(super::releases::list(view, member, &job.id)).await.unwrap_or_default();
-        status.release = listed.into_iter().next().map(|release| ListedModel {
-            model: release.address(),
-            state: release.state().to_owned(),
-            description: release.describe_state(),
-            quality: release.quality,
-        });
     }
     Ok(status)
 }

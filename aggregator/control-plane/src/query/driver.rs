@@ -5,14 +5,17 @@
 //! [`WaitOutcome`](super::WaitOutcome) reports to both callers how a job has ended, and
 //! [`VerifiedAnswer`](super::VerifiedAnswer) verifies the answer.
 
+use anyhow::anyhow;
 use tributary_job::JobSpec;
 use tributary_job::query::Person;
+use tributary_store::JobState;
 
 use super::{Noise, PreparedQuery, Subject, find_earlier_query};
 use crate::catalogue::Entry;
 use crate::error::OperationError;
 use crate::jobs::status::JobStatus;
 use crate::planning::drafting::dataset_entries;
+use crate::planning::selection::standing::StandingSet;
 use crate::planning::selection::{AgencyChoice, OmittedAgency};
 use crate::projects::{self, ProjectStatus};
 use crate::studies::StudyStatus;
@@ -86,11 +89,13 @@ pub struct QueryRequest<'a> {
     pub agencies: AgencyChoice,
 }
 
-/// Whether an earlier job with the same query may be reused. A new job costs the agencies privacy budget again.
+/// Whether an earlier job with the same query is looked for. A new job costs the agencies privacy budget again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reuse {
-    /// Reuse a finished, waiting or running job.
+pub enum Reuse<'a> {
+    /// Find a finished, waiting or running job. A finished one is [possibly outdated](JobSource::Stored).
     Allowed,
+    /// Use this job, which the user has named.
+    Job(&'a str),
     /// Submit a new job.
     Never,
 }
@@ -102,7 +107,8 @@ pub enum JobSource {
     Submitted,
     /// An earlier job is still waiting or running.
     InProgress,
-    /// An earlier job has the answer.
+    /// An earlier job has the answer. Nodes never report that a table has changed, so nothing shows that this answer is
+    /// still right, and only a user who knows its date may get it.
     Stored,
 }
 
@@ -169,6 +175,15 @@ pub async fn prepare_without<B: QueryBackend>(
             .map(|prepared| prepared.in_periods(&request.agencies.periods, catalogue))
     };
     let mut prepared = prepare(&excluded).map_err(QueryError::Query)?;
+    if request.agencies == AgencyChoice::default() && project.is_none() && study.is_none() {
+        prepared.standing_set = StandingSet::find(&offering);
+    }
+    let standing_set = prepared.standing_set.clone();
+    let newcomers = prepared.find_newcomers();
+    if !newcomers.is_empty() {
+        excluded.extend(newcomers);
+        prepared = prepare(&excluded).map_err(QueryError::Query)?;
+    }
     // Members of the largest group may lack a column, or refuse the query. Another group may then be larger than the
     // rest of that one. Each iteration excludes more agencies.
     while prepared.has_untrusted_agencies() {
@@ -185,7 +200,7 @@ pub async fn prepare_without<B: QueryBackend>(
             _ => break,
         }
     }
-    Ok(prepared)
+    Ok(PreparedQuery { standing_set, ..prepared })
 }
 
 /// Decides what [`submit_or_reuse`] would do, without submitting anything. If an earlier job is reused, the agencies
@@ -196,23 +211,16 @@ pub async fn prepare_without<B: QueryBackend>(
 pub async fn next_step<B: QueryBackend>(
     backend: &mut B,
     prepared: &mut PreparedQuery,
-    reuse: Reuse,
+    reuse: Reuse<'_>,
 ) -> Result<NextStep, B::Error> {
-    let jobs = match reuse {
-        Reuse::Allowed => backend.jobs().await?,
-        Reuse::Never => Vec::new(),
-    };
+    let mut jobs = if reuse == Reuse::Never { Vec::new() } else { backend.jobs().await? };
+    if let Reuse::Job(id) = reuse {
+        // Failed jobs show which agencies were left out.
+        jobs.retain(|job| job.id == id || job.state == JobState::Failed);
+    }
     // A stored answer costs no privacy budget, so look for one before excluding any agency because of its published
     // policy limits.
     let mut earlier = find_earlier_query(prepared, &jobs);
-    if earlier.is_none() {
-        // The same query may have been answered before the federation was upgraded.
-        let mut older = prepared.clone();
-        older.query = older.query.without_account();
-        if let Some(stored) = find_earlier_query(&older, &jobs).filter(|stored| stored.is_done) {
-            (*prepared, earlier) = (older, Some(stored));
-        }
-    }
     // Repeat, because leaving out one agency can make the smaller roster violate another agency's limits.
     while earlier.is_none() && prepared.leave_out_refusing() {
         earlier = find_earlier_query(prepared, &jobs);
@@ -227,7 +235,14 @@ pub async fn next_step<B: QueryBackend>(
             return Ok(NextStep::Reuse(Box::new(QueryJob { id: earlier.job, spec, source })));
         }
     }
+    if let Reuse::Job(id) = reuse {
+        let problem = anyhow!(
+            "job {id} does not answer this request: use --job without a request to see its result"
+        );
+        return Err(QueryError::Query(problem).into());
+    }
     let spec = prepared.job(&prepared.connected_agencies()).map_err(QueryError::Query)?;
+    prepared.check_standing_set().map_err(|error| QueryError::Query(error.into()))?;
     Ok(NextStep::Submit(Box::new(spec)))
 }
 
@@ -239,7 +254,7 @@ pub async fn next_step<B: QueryBackend>(
 pub async fn submit_or_reuse<B: QueryBackend>(
     backend: &mut B,
     prepared: &mut PreparedQuery,
-    reuse: Reuse,
+    reuse: Reuse<'_>,
 ) -> Result<QueryJob, B::Error> {
     let spec = match next_step(backend, prepared, reuse).await? {
         NextStep::Reuse(job) => return Ok(*job),
@@ -247,6 +262,14 @@ pub async fn submit_or_reuse<B: QueryBackend>(
     };
     let id = backend.submit(prepared, &spec).await?;
     Ok(QueryJob { id, spec, source: JobSource::Submitted })
+}
+
+/// Returns the doubt about the result of a finished job that was submitted on `day`, which the user has not named.
+pub fn doubt_stored(job: &str, day: &str) -> String {
+    format!(
+        "This was asked before, on {day}, and agencies do not reveal whether their tables or mappings have changed \
+         since. --job {job} shows that result at no cost, and --again computes a new one at the full privacy cost"
+    )
 }
 
 /// Whether a job with the specification `found` answers the query `wanted`. The thresholds of a reused job may differ,

@@ -21,7 +21,8 @@ pub struct EarlierQuery {
     pub is_done: bool,
 }
 
-/// Searches `jobs`, given oldest first, for a successfully finished or active job with the same query. It looks first
+/// Searches `jobs`, given oldest first, for a finished or active job with the same query, whose answer the user may have.
+/// It looks first
 /// for a job over all eligible agencies, and then for one over only the connected agencies. If an agency refused such a
 /// job, it also looks for a job without that agency.
 pub fn find_earlier_query(prepared: &PreparedQuery, jobs: &[JobStatus]) -> Option<EarlierQuery> {
@@ -39,14 +40,11 @@ fn find_for_agencies(
     while agencies.len() >= MIN_AGENCIES {
         let name = prepared.job(&agencies).ok()?.name;
         // The newest first.
-        let same_name: Vec<&JobStatus> = jobs.iter().rev().filter(|job| job.name == name).collect();
+        let same_name: Vec<&JobStatus> =
+            jobs.iter().rev().filter(|job| job.name == name && !job.restricted).collect();
         // The answer of an archived job can no longer be read from the aggregator's store.
-        let done =
-            same_name.iter().find(|job| job.state == JobState::Done && job.archived_at.is_none());
-        let done = done.filter(|job| {
-            prepared.reusable_from.as_ref().is_none_or(|day| job.submitted_at >= *day)
-        });
-        if let Some(job) = done.or_else(|| same_name.iter().find(|job| is_progressing(job))) {
+        let is_done = |job: &JobStatus| job.state == JobState::Done && job.archived_at.is_none();
+        if let Some(job) = same_name.iter().find(|job| is_done(job) || is_progressing(job)) {
             let (job, is_done) = (job.id.clone(), job.state == JobState::Done);
             return Some(EarlierQuery { job, agencies, refused, is_done });
         }

@@ -15,6 +15,7 @@ mod prepared;
 mod refusals;
 mod repeated;
 mod roster;
+mod standing;
 mod subject;
 #[cfg(test)]
 mod tests;

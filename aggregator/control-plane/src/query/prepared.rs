@@ -15,6 +15,7 @@ use super::columns::merge_cards;
 use super::outliers::AcceptedBounds;
 use super::subject::Subject;
 use crate::catalogue::{Entry, periods};
+use crate::planning::selection::standing::StandingSet;
 use crate::planning::selection::{
     Available, MIN_AGENCIES, OmittedAgency, outside_largest_group, shortage_error,
 };
@@ -87,8 +88,8 @@ pub struct PreparedQuery {
     pub(super) dataset: String,
     /// The periods that the job names.
     pub(super) periods: Vec<Period>,
-    /// The day, as `YYYY-MM-DD`, before which a stored answer may lack a period that is now open.
-    pub(super) reusable_from: Option<String>,
+    /// The agencies that approve small queries automatically, unless the user has chosen the agencies.
+    pub(super) standing_set: Option<StandingSet>,
     pub(super) query: QuerySpec,
     /// Hash of the study under which the query runs.
     pub(super) study: Option<String>,
@@ -260,7 +261,7 @@ impl PreparedQuery {
         let prepared = Self {
             dataset,
             periods: Vec::new(),
-            reusable_from: None,
+            standing_set: None,
             query,
             study,
             project,
@@ -280,16 +281,7 @@ impl PreparedQuery {
     pub(super) fn in_periods(mut self, named: &[Period], catalogue: &[Entry]) -> Self {
         let agencies = self.eligible_agencies();
         self.periods = periods::choose(named, &self.dataset, &agencies, catalogue);
-        if self.periods.is_empty() {
-            // The job's name then stays the same when an agency opens a period, but that agency publishes a new card.
-            self.reusable_from = catalogue
-                .iter()
-                .filter_map(|entry| entry.card.as_ref())
-                .filter(|card| card.facts.dataset == self.dataset && !card.periods.is_empty())
-                .filter(|card| agencies.contains(&card.facts.agency))
-                .map(|card| card.facts.date.clone())
-                .max();
-        } else {
+        if !self.periods.is_empty() {
             self.remarks
                 .push(format!("the result covers the records of {}", period::list(&self.periods)));
         }
@@ -334,7 +326,12 @@ impl PreparedQuery {
         for entry in self.entries_with_limits.iter().filter(is_asked) {
             entry.raise_colluders(&mut job.secure_aggregation, agencies.len());
         }
-        let required = u16::try_from(self.required_survivors(agencies)).unwrap_or(u16::MAX);
+        let required = if self.may_be_automatic(agencies) {
+            agencies.len()
+        } else {
+            self.required_survivors(agencies)
+        };
+        let required = u16::try_from(required).unwrap_or(u16::MAX);
         job.secure_aggregation.min_survivors = job.secure_aggregation.min_survivors.max(required);
         let job = job.in_periods(&self.periods)?;
         let job = match &self.project {

@@ -100,10 +100,11 @@ fn advice(code: RefusalCode) -> &'static str {
              `operations`"
         }
         RefusalCode::BudgetSpent => {
-            "its remaining budget is too small for this query; half the epsilon (--epsilon) costs about a quarter as much"
+            "its remaining budget is too small for this query, and that of other agencies may be too; twice the noise, which is \
+             half the epsilon, costs about a quarter as much"
         }
         RefusalCode::PolicyEpsilon => {
-            "the query costs more than the agency's policy allows for one job: choose a smaller epsilon (--epsilon)"
+            "the query costs more than the agency's policy allows for one job: choose more noise, which is a smaller epsilon"
         }
         RefusalCode::PolicySurvivors => {
             "its policy requires more agencies in the sum: run the query again when more are connected"

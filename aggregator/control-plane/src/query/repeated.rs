@@ -49,7 +49,7 @@ impl PreparedQuery {
             entries_with_limits: with_limits.map(without_card).collect(),
             dataset,
             periods: spec.periods.clone(),
-            reusable_from: None,
+            standing_set: None,
             query,
             study,
             project: spec.project.clone(),

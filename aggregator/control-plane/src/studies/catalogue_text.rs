@@ -149,7 +149,8 @@ fn dataset_section(
     for study in user_studies.iter().filter(|study| study.study.dataset == name).take(MAX_STUDIES) {
         facts.push(("access", format!("study {}: {}", study.short_hash(), study.summary())));
     }
-    let subject = format!("{name}  {agencies}, {} records{title}", format_thousands(records));
+    let subject =
+        format!("{name}  {agencies}, {} declared records{title}", format_thousands(records));
     Section::new("Dataset").with_subject(&subject).facts(facts)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_catalogue::{DatasetCard, TermsMatch, UnpublishedColumns, fit};
+use tributary_catalogue::{DatasetCard, TermsMatch, UnpublishedColumns, fit, review_reasons};
 use tributary_job::{JobSpec, Operation};
 use tributary_messages::{Diagnostic, note};
 use tributary_store::Store;
@@ -98,13 +98,7 @@ pub async fn check_job(
              data steward at each agency"
         ));
     }
-    if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
-        let why = "the model's documents name the agencies (`name_agencies`)";
-        notes.push(note!(
-            "steward_needed",
-            "{why}: the job waits for a data steward at each agency"
-        ));
-    }
+    notes.extend(note_reviews(spec));
     if !without_approval.is_empty() {
         notes.push(note!(
             "study_not_approved",
@@ -113,6 +107,18 @@ pub async fn check_job(
         ));
     }
     Ok(notes)
+}
+
+/// Returns a note for each property of a job that no approval of its study covers.
+pub fn note_reviews(spec: &JobSpec) -> impl Iterator<Item = Diagnostic> {
+    // Only each agency knows whether its approval covers custom networks.
+    review_reasons(spec, true).map(|reason| {
+        let why = reason.describe_for_submitter();
+        note!(
+            "steward_needed",
+            "{why}: the job waits for a data steward at each agency, even under an approved study"
+        )
+    })
 }
 
 /// Returns one line per reason, listing the job's agencies that refused the study, whose terms of use exclude the

@@ -38,8 +38,8 @@ use crate::unix_now;
 use crate::view::{HiddenDatasets, LOCAL, View};
 
 pub use close::close;
-pub use job::{check_job, refusal_at};
-pub use results::check_results;
+pub use job::{check_job, note_reviews, refusal_at};
+pub use results::{check_results, may_have_results};
 pub use status::{AgencyDecision, ApprovalState, StudyStatus};
 pub use status::{OUTDATED, SHORT_HASH_DIGITS};
 

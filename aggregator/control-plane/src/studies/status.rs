@@ -188,8 +188,8 @@ impl StudyStatus {
         match self.agencies.iter().find(|decision| decision.agency == agency) {
             Some(decision) if decision.standing == ApprovalState::Approved => None,
             Some(decision) if decision.standing == ApprovalState::Ended => Some(format!(
-                "its approval of the study ended ({}), as approvals do when they expire or the data are refreshed; its \
-                 data steward can approve the whole study, including refreshed data",
+                "its approval of the study has expired or was withdrawn (it was given until {}); its data steward can approve \
+                 the study again",
                 decision.until_text()
             )),
             Some(decision) => {

@@ -310,16 +310,16 @@ async fn study_results_are_withheld_from_other_researchers() {
         let text = toml::to_string(spec).unwrap();
         fixture.store.submit(id, "toy", &text, "operator/joe", 1, None).await.unwrap();
         let job = fixture.store.job(id).await.unwrap().unwrap();
-        check_results(&fixture.store, &crate::jobs::StoredJob::new(job), &who.parse().unwrap())
+        check_results(&View::for_submitter(&fixture.store, who), &crate::jobs::StoredJob::new(job))
             .await
     };
-    check_access("plain", &spec, "researcher/eve").await.unwrap();
+    check_access("plain", &spec, "researcher/eve").await.unwrap_err();
     spec.study = Some(study);
     for (id, who) in [("a", "researcher/ada"), ("b", "auditor/bob"), ("c", "operator/jane")] {
         check_access(id, &spec, who).await.unwrap();
     }
     let refused = check_access("d", &spec, "researcher/eve").await.unwrap_err().to_string();
-    assert!(refused.contains("a study of researcher/ada"), "{refused}");
+    assert!(refused.contains("go only to operator/joe"), "{refused}");
 }
 
 #[tokio::test]

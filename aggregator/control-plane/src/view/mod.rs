@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 
 use tributary_catalogue::Study;
 use tributary_store::{
-    Job, ListedJob, OfferedDataset, Store, StoreError, StoredProject, StoredStudy, StoredWithdrawal,
+    Job, ListedJob, OfferedDataset, Store, StoreError, StoredProject, StoredStudy,
+    StoredWithdrawal, Topic,
 };
 use tributary_transport::{Member, Role};
 
@@ -46,6 +47,23 @@ struct ProjectVisibility {
     /// The projects of which the viewer is a member.
     member_projects: BTreeSet<String>,
     projects: Vec<StoredProject>,
+}
+
+/// Decides whether a viewer may have the results of a job, and may read what a job or a study is for.
+#[derive(Debug, Clone, Default)]
+pub struct Audience {
+    /// Whether the viewer is an operator or an auditor, who oversee the federation.
+    oversees: bool,
+    /// The viewer's name as a submitter.
+    name: Option<String>,
+}
+
+impl Audience {
+    /// Whether the viewer may read work that [`View`] has returned. A view has only the projects of which a researcher
+    /// is a member, and a project's members share their work.
+    pub fn includes(&self, submitter: &str, project: Option<&str>) -> bool {
+        self.oversees || project.is_some() || self.name.as_deref() == Some(submitter)
+    }
 }
 
 /// The jobs hidden from a viewer. Load the jobs to be filtered first and this set afterwards, because a job that is
@@ -100,6 +118,15 @@ impl View {
         &self.store
     }
 
+    /// Returns the rule for the viewer's access to results and purposes.
+    pub fn audience(&self) -> Audience {
+        let name = match &self.viewer {
+            Viewer::Member(member) => Some(member.to_string()),
+            Viewer::Local | Viewer::Anonymous => None,
+        };
+        Audience { oversees: self.sees_all(), name }
+    }
+
     /// Returns a job if it exists and is visible.
     pub(crate) async fn job(&self, id: &str) -> Result<Option<StoredJob>, StoreError> {
         let Some(mut job) = self.store.job(id).await? else { return Ok(None) };
@@ -126,11 +153,18 @@ impl View {
         self.filter_visible_jobs(self.store.search_jobs(text).await?).await
     }
 
-    /// Returns summaries of all visible jobs, newest first.
+    /// Returns summaries of all visible jobs, newest first. Only those in the viewer's [`Audience`] have a purpose.
     pub(crate) async fn job_summaries(&self) -> Result<Vec<ListedJob>, StoreError> {
         let (mut jobs, visibility) =
             (self.store.list_jobs().await?, self.project_visibility().await?);
         jobs.retain(|job| job.project.as_ref().is_none_or(|project| visibility.sees(project)));
+        let audience = self.audience();
+        for job in &mut jobs {
+            if !audience.includes(&job.submitter, job.project.as_deref()) {
+                job.topic =
+                    Topic { dataset: std::mem::take(&mut job.topic.dataset), ..Topic::default() };
+            }
+        }
         Ok(jobs)
     }
 
@@ -145,12 +179,15 @@ impl View {
         Ok(JobVisibility { hidden: jobs.into_keys().collect() })
     }
 
-    /// Returns all visible studies, newest first, without project charters.
+    /// Returns the studies in the viewer's [`Audience`], newest first, without project charters.
     pub(crate) async fn studies(&self) -> Result<Vec<StoredStudy>, StoreError> {
         let (mut all, visibility) = (self.store.studies().await?, self.project_visibility().await?);
+        let audience = self.audience();
         all.retain(|stored| match Study::from_canonical(&stored.text) {
             Ok(study) => {
-                !study.charter && study.project.is_none_or(|project| visibility.sees(&project))
+                !study.charter
+                    && audience.includes(&stored.submitter, study.project.as_deref())
+                    && study.project.is_none_or(|project| visibility.sees(&project))
             }
             Err(_) => visibility.sees_all,
         });

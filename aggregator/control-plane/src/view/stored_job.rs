@@ -61,7 +61,7 @@ impl StoredJob {
     pub fn topic(&self) -> Topic {
         match self.spec() {
             Ok(spec) => topic(spec),
-            Err(_) => Topic { dataset: String::new(), purpose: UNKNOWN_PURPOSE.to_owned() },
+            Err(_) => Topic { purpose: UNKNOWN_PURPOSE.to_owned(), ..Topic::default() },
         }
     }
 }
@@ -85,8 +85,13 @@ pub(crate) async fn read_topic(store: &Store, id: &str, text: &str) -> Result<To
     }
 }
 
-fn topic(spec: &JobSpec) -> Topic {
-    Topic { dataset: spec.dataset.clone(), purpose: spec.legacy_purpose().into_owned() }
+/// Returns the topic of a job, without the SQL, which its specification does not have.
+pub(crate) fn topic(spec: &JobSpec) -> Topic {
+    Topic {
+        dataset: spec.dataset.clone(),
+        purpose: spec.legacy_purpose().into_owned(),
+        sql: String::new(),
+    }
 }
 
 fn parse(row: &Job) -> Result<JobSpec, DamagedJob> {
@@ -135,17 +140,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_researcher_gets_no_results_of_a_damaged_job() {
+    async fn another_researcher_gets_no_results_even_of_a_damaged_job() {
         let (_dir, store) = store().await;
-        let check = async |id, member: &str| {
+        for id in ["good", "damaged"] {
             let job = job_names::find_by_id(&View::unrestricted(&store), id).await.unwrap();
-            check_results(&store, &job, &member.parse().unwrap()).await
-        };
-        // `ADA` submitted both jobs. The damaged job file does not show whether a study restricts the job's results.
-        check("good", EVE).await.unwrap();
-        check("damaged", ADA).await.unwrap();
-        let error = check("damaged", EVE).await.unwrap_err().to_string();
-        assert!(error.contains("file of job damaged cannot be read"), "{error}");
+            let view = |member: &str| View::for_submitter(&store, member);
+            check_results(&view(ADA), &job).await.unwrap();
+            check_results(&view(EVE), &job).await.unwrap_err();
+        }
     }
 
     #[tokio::test]

@@ -61,7 +61,7 @@ pub async fn load_answer(
     entries: &[Entry],
 ) -> Result<LoadedAnswer, ErrorPage> {
     let store = visitor.portal.store.clone();
-    studies::check_results(&store, &job, visitor.require_member()?.0).await?;
+    studies::check_results(&visitor.view(), &job).await?;
     let (key, id) = (visitor.portal.identity.verifying_key(), job.id.clone());
     let read = run_throttled(async move { read(&store, &job, &key).await }).await?;
     let (verified, cost) = read.map_err(|error| {

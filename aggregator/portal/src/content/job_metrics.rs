@@ -36,6 +36,12 @@ pub struct JobMetrics {
 }
 
 impl JobMetrics {
+    /// Keeps only what describes the job's progress and cost, and nothing that was computed from records.
+    pub fn without_results(self) -> Self {
+        let Self { reserved, model_total, spent, rounds_by_agency, .. } = self;
+        Self { reserved, model_total, spent, rounds_by_agency, ..Self::default() }
+    }
+
     /// Loads a job's current metrics. Before the job has a manifest, only the planned cost is available.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{job_names, queue};
+use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::planning::selection::AgencyChoice;
 use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_control_plane::query::driver::{
@@ -18,20 +19,25 @@ use tributary_control_plane::query::{
     person_column, protects_persons,
 };
 use tributary_control_plane::studies::{self, StudyStatus};
-use tributary_control_plane::submission;
+use tributary_control_plane::submission::{self, Preview};
 use tributary_control_plane::view::View;
+use tributary_daemon::process::{CodedError, ErrorCode};
+use tributary_job::JobSpec;
 use tributary_job::period::{Period, PeriodError};
 use tributary_job::query::{MAX_RECORDS_PER_PERSON, Person};
-use tributary_job::{JobSpec, Operation};
 use tributary_messages::withheld;
 use tributary_sql::{Forecast, ParsedQuery, Refusal};
 use tributary_store::JobState;
 
-use crate::request::error::{FieldError, PortalError};
+use crate::request::error::{FieldError, PortalError, attribute_to_field};
 use crate::request::visitor::Visitor;
 
 /// Admits one submission at a time, so that after a double click the second request finds the first one's job.
 static SUBMISSIONS: Semaphore = Semaphore::const_new(1);
+
+/// The codes of the submission's notes that say why a query may wait or be refused.
+const WAIT_CODES: [&str; 4] =
+    ["possible_refusal", "outside_study", "column_unpublished", "project_not_joined"];
 
 /// The raw fields of the query form.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -86,6 +92,10 @@ pub struct NewQuery {
     pub omitted: Vec<String>,
     /// Notes on the query, and warnings about columns on which the agencies' cards disagree.
     pub warnings: Vec<String>,
+    /// The epsilon that each agency reserves for the query, which allows for repeated attempts.
+    pub reserved: Option<f64>,
+    /// What the query's study has spent and has left.
+    pub study_budget: Option<String>,
 }
 
 impl QueryForm {
@@ -147,7 +157,7 @@ pub fn covering_study<'a>(
     let query = SqlQuery::parse(&form.sql, &[]).ok()?;
     let covers = |status: &&StudyStatus| {
         let study = &status.study;
-        if study.dataset != query.parsed.table()
+        if !study.dataset.eq_ignore_ascii_case(query.parsed.table())
             || !study.operations.iter().any(|kind| kind.is_query())
         {
             return false;
@@ -220,7 +230,7 @@ pub async fn preview_query(
     visitor: &Visitor,
     mut prepared: PreparedQuery,
     entries: &[Entry],
-    reuse: Reuse,
+    reuse: Reuse<'_>,
 ) -> Result<QueryPreview, PortalError> {
     let mut backend = Backend::new(visitor);
     let spec = match driver::next_step(&mut backend, &mut prepared, reuse).await? {
@@ -232,12 +242,29 @@ pub async fn preview_query(
         }
         NextStep::Submit(spec) => *spec,
     };
-    backend.check_access(&spec).await?;
+    let checked = backend.check(&spec).await?;
     let forecast = prepared.forecast(&spec.agencies).map_err(query_field_error)?;
     let omitted = prepared.omission_reasons(&spec.agencies).collect();
     let remarks = prepared.remarks.iter().cloned();
-    let warnings = remarks.chain(card_warnings(&spec, entries)).collect();
-    Ok(QueryPreview::New(Box::new(NewQuery { spec, forecast, omitted, warnings })))
+    let notes = checked.notes.into_iter().filter(|note| WAIT_CODES.contains(&&*note.code));
+    let warnings =
+        remarks.chain(card_warnings(&spec, entries)).chain(notes.map(|note| note.text)).collect();
+    let reserved = checked.plan.epsilon().ok().flatten().map(|cost| cost.epsilon);
+    let mut study_budget = None;
+    if let Some(hash) = &spec.study {
+        let spending = Spending::for_study(&backend.view, hash, &spec.periods)
+            .await
+            .map_err(OperationError::from)?;
+        study_budget = Some(spending.describe(backend.study(hash).await?.study.epsilon));
+    }
+    Ok(QueryPreview::New(Box::new(NewQuery {
+        spec,
+        forecast,
+        omitted,
+        warnings,
+        reserved,
+        study_budget,
+    })))
 }
 
 /// Submits a query or reuses an earlier one, and returns the job's identifier.
@@ -247,11 +274,16 @@ pub async fn preview_query(
 pub async fn submit_query(
     visitor: &Visitor,
     mut prepared: PreparedQuery,
-    reuse: Reuse,
+    reuse: Reuse<'_>,
+    sql: &str,
 ) -> Result<String, PortalError> {
     // The semaphore is never closed, so this cannot fail.
     let _permit = SUBMISSIONS.acquire().await;
-    Ok(driver::submit_or_reuse(&mut Backend::new(visitor), &mut prepared, reuse).await?.id)
+    let job = driver::submit_or_reuse(&mut Backend::new(visitor), &mut prepared, reuse).await?;
+    if job.source == JobSource::Submitted {
+        submission::keep_sql(&visitor.portal.store, &job.id, &job.spec, sql).await;
+    }
+    Ok(job.id)
 }
 
 /// The query backend of the portal: the store, restricted to what the user may see.
@@ -265,17 +297,28 @@ impl<'a> Backend<'a> {
         Self { visitor, view: visitor.view() }
     }
 
-    /// Checks the job against its project and study before it is submitted, so that a form can show an error beside the
-    /// field that caused it.
-    async fn check_access(&self, spec: &JobSpec) -> Result<(), PortalError> {
-        let submitter = self.visitor.require_member()?.0.to_string();
-        let operations: Vec<Operation> =
-            Operation::ALL.into_iter().filter(|kind| kind.is_query()).collect();
-        projects::check_job(&self.view, spec).await?;
-        studies::check_job(self.view.store(), spec, &operations, &submitter)
-            .await
-            .map_err(study_field_error)?;
-        Ok(())
+    /// Makes every check of a submission, for the preview and for the submission itself, and attributes a refusal to the
+    /// field that can avoid it.
+    async fn check(&self, spec: &JobSpec) -> Result<Preview, PortalError> {
+        let (store, member) = (self.view.store(), self.visitor.require_member()?.0);
+        let submitter = member.to_string();
+        // The queue quota applies to all users except operators.
+        if required_owner(member).is_some() {
+            submission::check_queue_quota(store, &submitter)
+                .await
+                .map_err(attribute_to_field("sql"))?;
+        }
+        let preview = submission::preview(store, &spec.clone().into(), None, &submitter).await;
+        let preview = preview.map_err(attribute_to_field("sql"))?;
+        if preview.refusals.is_empty() {
+            return Ok(preview);
+        }
+        let field = match preview.refusal_code {
+            ErrorCode::BudgetExceeded => "noise",
+            _ if spec.study.is_some() => "study",
+            _ => "sql",
+        };
+        Err(FieldError::new(field, preview.refusals.join("\n")).into())
     }
 }
 
@@ -283,7 +326,7 @@ impl QueryBackend for Backend<'_> {
     type Error = PortalError;
 
     async fn study(&mut self, hash: &str) -> Result<StudyStatus, PortalError> {
-        studies::status(&self.view, hash).await.map_err(study_field_error)
+        studies::status(&self.view, hash).await.map_err(attribute_to_field("study"))
     }
 
     async fn projects(&mut self) -> Result<Vec<ProjectStatus>, PortalError> {
@@ -308,16 +351,12 @@ impl QueryBackend for Backend<'_> {
     ) -> Result<String, PortalError> {
         let (portal, (member, _)) = (&self.visitor.portal, self.visitor.require_member()?);
         let submitter = member.to_string();
-        self.check_access(spec).await?;
         // Derive the plan before submitting, so that a planning error is shown beside the form field that caused it.
         prepared.forecast(&spec.agencies).map_err(query_field_error)?;
         if let Some(job) = find_open_job(&self.view, &spec.name, &submitter).await? {
             return Ok(job);
         }
-        // The queue quota applies to all users except operators.
-        if required_owner(member).is_some() {
-            submission::check_queue_quota(&portal.store, &submitter).await?;
-        }
+        self.check(spec).await?;
         let queued = submission::submit(
             &portal.store,
             &spec.clone().into(),
@@ -325,7 +364,8 @@ impl QueryBackend for Backend<'_> {
             &submitter,
             &self.visitor.actor()?,
         )
-        .await?;
+        .await
+        .map_err(attribute_to_field("sql"))?;
         portal.submitted.notify_one();
         Ok(queued.id)
     }
@@ -336,7 +376,7 @@ impl From<QueryError> for PortalError {
         match error {
             QueryError::Query(error) => query_field_error(error).into(),
             QueryError::Agencies(problem) => FieldError::new("agencies", problem).into(),
-            QueryError::Project(error) => project_field_error(error).into(),
+            QueryError::Project(error) => attribute_to_field("project")(error),
         }
     }
 }
@@ -366,25 +406,13 @@ fn query_field_error(error: anyhow::Error) -> FieldError {
         }
         Err(error) => match error.downcast_ref::<UnreachableAccuracy>() {
             Some(accuracy) => FieldError::new("within", accuracy.problem()),
+            None if error
+                .downcast_ref::<CodedError>()
+                .is_some_and(|coded| coded.code == ErrorCode::BudgetExceeded) =>
+            {
+                FieldError::new("noise", error.to_string())
+            }
             None => FieldError::new("sql", error.to_string()),
         },
-    }
-}
-
-/// Attributes an error to the project field.
-fn project_field_error(error: OperationError) -> FieldError {
-    match error {
-        OperationError::InvalidField { field: "project", problem, .. } => {
-            FieldError::new("project", problem)
-        }
-        other => FieldError::new("project", other.to_string()),
-    }
-}
-
-/// Attributes an error to the study field, unless the error is a failure of the store.
-fn study_field_error(error: OperationError) -> PortalError {
-    match error {
-        OperationError::Store(_) => error.into(),
-        other => FieldError::new("study", other.to_string()).into(),
     }
 }

@@ -89,7 +89,7 @@ fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Ma
     // Show a common title only if all agencies use it.
     let title = titles.first().filter(|_| titles.len() == 1 && cards().count() == entries.len());
     let mut columns =
-        vec![Column::Name("agency"), Column::Number("records"), Column::Text("terms")];
+        vec![Column::Name("agency"), Column::Number("declared records"), Column::Text("terms")];
     columns.extend(title.is_none().then_some(Column::Text("title")));
     let row = |entry: &&Entry| {
         let card = entry.card.as_ref();
@@ -120,7 +120,7 @@ fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Ma
         section {
             h2 { (name) }
             p.note {
-                (format_agency_count(entries.len())) ", " (text::format_thousands(records)) " records"
+                (format_agency_count(entries.len())) ", " (text::format_thousands(records)) " declared records"
                 @if let Some(title) = title { ": " (title) }
             }
             (facts(&[("columns", visible_columns), ("matching columns", found)]))

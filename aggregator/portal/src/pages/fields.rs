@@ -13,7 +13,7 @@ use tributary_render::operators::operator_note;
 use tributary_render::{checkbox_grid, message};
 
 /// The command-line options that messages name, with the labels of the fields that have the same effect.
-const FIELD_LABELS: [(&str, &str); 15] = [
+const FIELD_LABELS: [(&str, &str); 17] = [
     ("agencies", "Agencies"),
     ("base", "Pretrained model"),
     ("context", "Context"),
@@ -27,8 +27,19 @@ const FIELD_LABELS: [(&str, &str); 15] = [
     ("person", "Column with the person identifier"),
     ("positive", "Positive value"),
     ("prompt", "Prompt"),
+    ("records-per-person", "Most rows of one person"),
+    ("study", "Study"),
     ("target", "Target"),
     ("within", "Accuracy in rows"),
+];
+
+/// The commands that messages name, with the pages that do the same.
+const COMMAND_PAGES: [(&str, &str); 5] = [
+    ("tributary catalogue", "Catalogue"),
+    ("tributary job cancel", "Jobs"),
+    ("tributary job list", "Jobs"),
+    ("tributary project show", "Projects"),
+    ("tributary study", "Studies"),
 ];
 
 /// The hint of a form whose agencies are chosen automatically if none is ticked.
@@ -39,7 +50,7 @@ pub const LARGEST_GROUP: &str =
 pub fn diagnostic(diagnostic: &Diagnostic) -> Markup {
     html! {
         @if diagnostic.level >= Level::Warning { (diagnostic.level.name()) ": " }
-        (message(&with_field_labels(&diagnostic.text)))
+        (form_message(&diagnostic.text))
         @for setting in &diagnostic.settings {
             @if let Some(label) = field_label(&setting.name) {
                 " To change this, set \"" (label) "\" to "
@@ -55,7 +66,12 @@ pub fn diagnostic(diagnostic: &Diagnostic) -> Markup {
     }
 }
 
-/// Renders a text's references to options as the labels of their fields.
+/// Renders a message that commands also print, in the terms of the portal.
+pub fn form_message(text: &str) -> Markup {
+    message(&with_field_labels(text))
+}
+
+/// Replaces a text's references to options by the labels of their fields, and those to commands by the names of their pages.
 pub fn with_field_labels(text: &str) -> String {
     let mut shown = text.to_owned();
     for (start, name) in options::references(text).into_iter().rev() {
@@ -63,7 +79,17 @@ pub fn with_field_labels(text: &str) -> String {
             shown.replace_range(start..start + "--".len() + name.len(), &format!("\"{label}\""));
         }
     }
-    shown
+    let mut spans: Vec<String> = shown.split('`').map(str::to_owned).collect();
+    if spans.len().is_multiple_of(2) {
+        return shown;
+    }
+    for code in spans.iter_mut().skip(1).step_by(2) {
+        *code = match COMMAND_PAGES.iter().find(|(command, _)| code.starts_with(command)) {
+            Some((_, page)) => format!("the page \"{page}\""),
+            None => format!("`{code}`"),
+        };
+    }
+    spans.concat()
 }
 
 fn field_label(option: &str) -> Option<&'static str> {
@@ -74,7 +100,9 @@ fn field_label(option: &str) -> Option<&'static str> {
 pub fn hint(problem: Option<&str>, hint: &str) -> String {
     match problem {
         Some(problem) => {
-            format!("Invalid value: {}.\n{hint}", with_field_labels(problem))
+            let problem = with_field_labels(problem);
+            let stop = if problem.ends_with(['.', '?']) { "" } else { "." };
+            format!("Error: {problem}{stop}\n{hint}")
         }
         None => hint.to_owned(),
     }

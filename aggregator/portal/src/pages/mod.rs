@@ -3,7 +3,7 @@
 
 pub mod catalogue;
 pub mod dataset;
-mod fields;
+pub(crate) mod fields;
 pub mod home;
 mod home_items;
 pub mod jobs;

@@ -9,7 +9,7 @@ use axum::response::Response;
 use maud::html;
 use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::links;
-use tributary_daemon::web::{NoticeForm, redirect_home};
+use tributary_daemon::web::{LinkForm, NoticeForm, redirect_home};
 
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::sessions::SignInMethod;
@@ -19,7 +19,7 @@ use crate::request::visitor::Visitor;
 pub async fn confirm_page(visitor: Visitor) -> PageContent {
     let main = html! {
         p { "This link signs you in at this aggregator, and works only once. " (visitor.portal.sessions.idle_timeout.to_string()) }
-        form method="post" { button type="submit" { "Sign in" } }
+        (LinkForm::render("Sign in"))
     };
     PageContent::new("Sign in", main)
 }
@@ -32,10 +32,20 @@ pub async fn redeem(
     visitor: Visitor,
     Path(secret): Path<String>,
     headers: HeaderMap,
+    LinkForm { page }: LinkForm,
 ) -> Result<Response, ErrorPage> {
     let forbidden =
         |text: &str| ErrorPage::new(StatusCode::FORBIDDEN, "You are not signed in", text);
-    let Some(member) = links::redeem_link(&visitor.portal.store, &secret).await? else {
+    // The second click of a double click closes the first request's connection, which must not interrupt this work.
+    let store = visitor.portal.store.clone();
+    let redemption = tokio::spawn(async move { links::redeem_link(&store, &secret, &page).await });
+    let Some(member) = redemption.await.map_err(|error| ErrorPage::internal(&error))?? else {
+        if let Some(member) = visitor.member() {
+            let text = format!(
+                "This link was used before or has expired. You are still signed in as {member}."
+            );
+            return Err(ErrorPage::new(StatusCode::FORBIDDEN, "The link no longer works", &text));
+        }
         return Err(forbidden(
             "This link was used before or has expired: each link works only once. Request a new link.",
         ));

@@ -64,3 +64,16 @@ impl From<PortalError> for ErrorPage {
         }
     }
 }
+
+/// Returns a mapper that attributes an error to a form field, unless it is a store error.
+pub fn attribute_to_field(field: &'static str) -> impl Fn(OperationError) -> PortalError {
+    move |error| match error {
+        OperationError::Store(_) => error.into(),
+        OperationError::InvalidField { field: invalid_field, problem, .. }
+            if invalid_field == field =>
+        {
+            FieldError::new(field, problem).into()
+        }
+        other => FieldError::new(field, other.to_string()).into(),
+    }
+}

@@ -12,6 +12,8 @@ use tributary_control_plane::error::OperationError;
 pub use tributary_daemon::web::PageContent;
 use tributary_store::{FailureCause, StoreError};
 
+use crate::pages::fields::with_field_labels;
+
 /// An error page with the cause and the remedy.
 #[derive(Debug)]
 pub struct ErrorPage(PageContent);
@@ -82,7 +84,7 @@ impl From<PageContent> for ErrorPage {
 
 impl From<OperationError> for ErrorPage {
     fn from(error: OperationError) -> Self {
-        let text = error.to_string();
+        let text = with_field_labels(&error.to_string());
         match error {
             OperationError::Unknown(..) => Self::not_found(&text),
             OperationError::Invalid(_) | OperationError::InvalidField { .. } => {

@@ -202,6 +202,7 @@ async fn call(
             let [first, second] =
                 [(JOB.to_owned(), job), (of_study, "")].map(|(job_toml, from)| {
                     v1::SubmitJobRequest {
+                        sql: String::new(),
                         job_toml,
                         from_job: from.to_owned(),
                         manifest_version: tributary_job::manifest::MANIFEST_VERSION,

@@ -7,6 +7,7 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::identity::requesters;
 use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
 use tributary_control_plane::models::predecessor::StoredPredecessor;
+use tributary_control_plane::planning::selection::standing;
 use tributary_control_plane::unix_now;
 use tributary_coordinator::bridge::Bridge;
 use tributary_coordinator::{
@@ -46,6 +47,7 @@ pub(super) async fn create_runner(
     coordinator.set_capacity(context.capacity);
     bridge.set_requester(requesters::job_requester(&context.writer.store, &id).await?);
     let job = coordinator.job();
+    bridge.set_has_all_holders(standing::has_all_holders(&context.writer.store, job.spec()).await?);
     let estimate =
         ResourceEstimate::from_plan(job.plan(), &job.spec().training, context.capacity.uploads);
     view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(estimate.memory)));
@@ -165,7 +167,11 @@ impl Runner {
     async fn store_start(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         let mut effects = effects.into_iter();
         let first_commit = match effects.next() {
-            Some(Effect::Persist(update)) => commit_from_update(*update)?,
+            Some(Effect::Persist(mut update)) => {
+                // A job starts only when all of its agencies are connected, but the coordinator has yet to hear of them.
+                update.progress.iter_mut().for_each(|progress| progress.missing.clear());
+                commit_from_update(*update)?
+            }
             _ => Commit::default(),
         };
         let job = self.coordinator.job();

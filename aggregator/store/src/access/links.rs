@@ -37,6 +37,17 @@ impl Store {
         tx.commit().await
     }
 
+    /// Returns the member of a link without consuming it, unless the link is unknown or expired at `now`.
+    pub async fn find_link(
+        &self,
+        secret_hash: &[u8; 32],
+        now: i64,
+    ) -> Result<Option<String>, StoreError> {
+        let select = "SELECT member FROM portal_link WHERE secret = $1 AND expires_at > $2";
+        let link = query_as::<(String,)>(select).bind(secret_hash).bind(now);
+        Ok(link.fetch_optional(&self.pool).await?.map(|(member,)| member))
+    }
+
     /// Consumes a link and returns its member, unless the link is unknown or expired at `now`. If several callers
     /// present the same valid link, exactly one succeeds.
     pub async fn take_link(

@@ -10,7 +10,7 @@ use crate::sql::{map_rows, query, query_as};
 /// Selects all jobs, newest first. Insertion order breaks ties within one second.
 const SELECT_JOB_LIST: &str =
     "SELECT job.id, job.name, job.submitter, job.submitted_at, job.state, coalesce(topic.dataset, ''), coalesce(topic.purpose, ''),
-         arrangement.retired_at IS NOT NULL, project_job.project
+         coalesce(topic.sql_text, ''), arrangement.retired_at IS NOT NULL, project_job.project
      FROM job LEFT JOIN topic ON topic.job = job.id LEFT JOIN arrangement ON arrangement.job = job.id
      LEFT JOIN project_job ON project_job.job = job.id
      ORDER BY job.submitted_at DESC, job.rowid DESC";
@@ -23,6 +23,8 @@ pub struct Topic {
     /// For a query, a description in words that is generated from the compiled query. For any other job, the
     /// `description` in its specification.
     pub purpose: String,
+    /// The SQL of a query, if its submitter has sent it. The specification has only the compiled query.
+    pub sql: String,
 }
 
 /// A job in a list.
@@ -52,8 +54,20 @@ impl Store {
         let rows = query(SELECT_JOB_LIST).fetch_all(&self.pool).await?;
         map_rows(
             &rows,
-            |(id, name, submitter, submitted_at, state, dataset, purpose, retired, project)| {
-                let (state, topic) = (String::as_str(&state).parse()?, Topic { dataset, purpose });
+            |(
+                id,
+                name,
+                submitter,
+                submitted_at,
+                state,
+                dataset,
+                purpose,
+                sql,
+                retired,
+                project,
+            )| {
+                let (state, topic) =
+                    (String::as_str(&state).parse()?, Topic { dataset, purpose, sql });
                 Ok(ListedJob { id, name, submitter, submitted_at, state, retired, topic, project })
             },
         )
@@ -69,12 +83,19 @@ impl Store {
         query_as(select).bind(limit).fetch_all(&self.pool).await
     }
 
-    /// Stores the topics of these jobs.
+    /// Returns the SQL of a query, or an empty string.
+    pub async fn sql_of(&self, job: &str) -> Result<String, StoreError> {
+        let select = query_as::<(String,)>("SELECT sql_text FROM topic WHERE job = $1");
+        Ok(select.bind(job).fetch_optional(&self.pool).await?.unwrap_or_default().0)
+    }
+
+    /// Stores the topics of these jobs. A stored topic only gains its SQL.
     pub async fn put_topics(&self, topics: &[(String, Topic)]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        for (job, Topic { dataset, purpose }) in topics {
-            let insert = "INSERT INTO topic (job, dataset, purpose) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
-            let insert = query(insert).bind(job).bind(dataset).bind(purpose);
+        for (job, Topic { dataset, purpose, sql }) in topics {
+            let insert = "INSERT INTO topic (job, dataset, purpose, sql_text) VALUES ($1, $2, $3, $4)
+                 ON CONFLICT (job) DO UPDATE SET sql_text = excluded.sql_text WHERE topic.sql_text = ''";
+            let insert = query(insert).bind(job).bind(dataset).bind(purpose).bind(sql);
             insert.execute(&mut tx).await?;
         }
         tx.commit().await
@@ -93,7 +114,11 @@ mod tests {
         for (id, at) in [("b", 1), ("a", 2), ("z", 2), ("c", 2)] {
             store.submit(id, "toy", "spec", "local", at, None).await.unwrap();
         }
-        let topic = Topic { dataset: "flights".to_owned(), purpose: "How many?".to_owned() };
+        let topic = Topic {
+            sql: String::new(),
+            dataset: "flights".to_owned(),
+            purpose: "How many?".to_owned(),
+        };
         assert_eq!(store.jobs_without_topic(9).await.unwrap().len(), 4);
         store.put_topics(&[("z".to_owned(), topic.clone())]).await.unwrap();
         let mut without_topic = store.jobs_without_topic(9).await.unwrap();

@@ -35,7 +35,7 @@ impl Folder {
     /// Writes an object into an existing folder.
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
         self.run_blocking(key, move |file| {
-            tributary_files::replace(file, &bytes, Some(0o600))?;
+            tributary_files::replace(file, &bytes, Some(tributary_files::PRIVATE))?;
             sync_folder(file.parent().unwrap_or(file))
         })
         .await

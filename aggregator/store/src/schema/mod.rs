@@ -52,6 +52,7 @@ pub(crate) const MIGRATIONS: &[(i64, &str, &str)] = &[
     (295, "model fingerprint", include_str!("../../migrations/0295_model_fingerprint.sql")),
     (296, "study recipients", include_str!("../../migrations/0296_study_recipients.sql")),
     (300, "one card form", include_str!("../../migrations/0300_one_card_form.sql")),
+    (310, "query text", include_str!("../../migrations/0310_query_text.sql")),
 ];
 
 pub(crate) fn sqlite_migrator() -> Migrator {

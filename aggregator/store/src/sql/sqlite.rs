@@ -11,7 +11,7 @@ use sqlx::sqlite::{
     SqliteRow, SqliteSynchronous,
 };
 use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as _};
-use tributary_daemon::database::space;
+use tributary_daemon::database::{create_private, space};
 
 use super::{Row, Statement, StatementResult, Value};
 
@@ -29,6 +29,7 @@ pub(crate) fn options(path: &Path) -> SqliteConnectOptions {
 }
 
 pub(crate) async fn open(options: SqliteConnectOptions) -> Result<SqlitePool, sqlx::Error> {
+    create_private(options.get_filename())?;
     let pool = SqlitePoolOptions::new().max_connections(4).after_release(|connection, _| {
         Box::pin(async move {
             // Discard a connection that sqlx still considers to be in a transaction. On a full disk SQLite rolls back
@@ -44,6 +45,7 @@ pub(crate) async fn open(options: SqliteConnectOptions) -> Result<SqlitePool, sq
 /// Opens a file that one task fills and that is discarded after any failure, so it needs neither syncs nor a journal on
 /// disk. Foreign keys are not checked, so that a backup written to this file can include the rows of a damaged job.
 pub(crate) async fn open_scratch(path: &Path) -> Result<SqlitePool, sqlx::Error> {
+    create_private(path)?;
     let options = options(path)
         .journal_mode(SqliteJournalMode::Memory)
         .synchronous(SqliteSynchronous::Off)

@@ -303,7 +303,7 @@ fn extract(file: &Path, dir: &Path, parts: &[BackupPart]) -> Result<(), ArchiveE
 }
 
 fn write_atomically(from: &mut impl Read, temporary_path: &Path, path: &Path) -> io::Result<()> {
-    let mut out = create_new(temporary_path, 0o600)?;
+    let mut out = create_new(temporary_path, tributary_files::PRIVATE)?;
     io::copy(&mut io::BufReader::with_capacity(COPY_BUFFER, from), &mut out)?;
     out.sync_all()?;
     fs::rename(temporary_path, path)
@@ -401,8 +401,10 @@ fn damaged_error(path: &Path) -> ArchiveError {
 }
 
 fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Result<()> {
-    let mut tar =
-        tar::Builder::new(io::BufWriter::with_capacity(COPY_BUFFER, create_new(path, 0o600)?));
+    let mut tar = tar::Builder::new(io::BufWriter::with_capacity(
+        COPY_BUFFER,
+        create_new(path, tributary_files::PRIVATE)?,
+    ));
     let list = serde_json::to_vec_pretty(contents)?;
     let mut append = |name: &str, bytes: u64, from: &mut dyn Read| {
         let mut header = tar::Header::new_gnu();

@@ -67,7 +67,7 @@ pub fn is_unpinned(folder: &Path) -> io::Result<bool> {
 /// # Errors
 /// If the file exists or cannot be written. No new file remains.
 pub fn create(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let mut file = tributary_files::create_new(path, 0o600)?;
+    let mut file = tributary_files::create_new(path, tributary_files::PRIVATE)?;
     write(&mut file).and_then(|()| file.sync_all()).inspect_err(|_| {
         // A file that remains has no row, and is deleted later.
         let _ = fs::remove_file(path);

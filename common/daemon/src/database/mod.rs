@@ -5,6 +5,7 @@ pub mod files;
 pub mod pieces;
 pub mod space;
 
+use std::io;
 use std::path::Path;
 
 use sqlx::migrate::{Migration, MigrationType, Migrator};
@@ -23,13 +24,38 @@ pub fn migrator(steps: &[(i64, &'static str, &'static str)]) -> Migrator {
     Migrator::with_migrations(steps.iter().map(step).collect())
 }
 
-/// Writes a consistent copy of the database to a new file, even during concurrent writes.
+/// Creates a database's file before SQLite does, so that only its owner can read it. SQLite gives its log files the same
+/// permissions. The files of an existing database lose their permissions for other users.
+///
+/// # Errors
+/// If a missing file cannot be created.
+pub fn create_private(path: &Path) -> io::Result<()> {
+    // An existing file is never opened here, because closing it would release this process's SQLite locks.
+    match tributary_files::create_new(path, tributary_files::PRIVATE) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        created => return created.map(drop),
+    }
+    #[cfg(unix)]
+    for suffix in ["", "-wal", "-shm"] {
+        use std::os::unix::fs::PermissionsExt as _;
+        let file = tributary_files::with_suffix(path, suffix);
+        let mode = file.metadata().map_or(0, |found| found.permissions().mode());
+        if mode & 0o007 != 0 {
+            // Only the owner can change the mode, and another user's command must still be able to open the database.
+            let _ = std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode & !0o077));
+        }
+    }
+    Ok(())
+}
+
+/// Writes a consistent copy of the database to a new file that only its owner can read, even during concurrent writes.
 ///
 /// # Errors
 /// If the file `to` already exists or cannot be written.
 pub async fn copy(from: &SqlitePool, to: &Path) -> Result<(), sqlx::Error> {
     let not_text = || sqlx::Error::Configuration("the copy's path is not UTF-8".into());
     let path = to.to_str().ok_or_else(not_text)?;
+    tributary_files::create_new(to, tributary_files::PRIVATE)?;
     sqlx::query("VACUUM INTO ?").bind(path).execute(from).await.map(drop)
 }
 

@@ -11,6 +11,7 @@ mod notice;
 mod page_content;
 mod sessions;
 mod sign_in_flow;
+mod sign_in_link;
 mod site;
 mod write_timeout;
 
@@ -48,6 +49,7 @@ pub use self::sessions::{
     SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH, Session, Sessions, ignore_sign_out_get, redirect_home,
 };
 pub use self::sign_in_flow::{LogoutRequest, SignInFlow, SignInParams, sign_in_link, sign_in_url};
+pub use self::sign_in_link::{DOUBLE_CLICK, LinkForm};
 pub use self::site::check_site;
 
 /// Maximum number of concurrent connections. Further ones wait in the listen backlog.

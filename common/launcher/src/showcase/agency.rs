@@ -15,7 +15,8 @@ const NOT_COMMERCIAL: &str = "b6";
 /// The `(from, to)` replacements in the example policy. Small jobs and queries are approved automatically, even if a
 /// card has terms of use, because the demo's user has not requested access yet. Studies, and jobs whose model
 /// provenance names the agencies, need the data steward's approval.
-const POLICY: [(&str, &str); 4] = [
+const POLICY: [(&str, &str); 5] = [
+    ("# publish_limits = true", "publish_limits = true"),
     ("min_survivors = 5", "min_survivors = 4"),
     (
         "operations = [\"statistics\", \"training\", \"evaluation\"]",

@@ -91,6 +91,9 @@ mod tests {
         };
         let query = crate::query::samples::spec().with_current_methods();
         assert_eq!(run(query.clone()), None);
-        assert_eq!(run(query.without_account()), Some(OutdatedJob::Methods));
+        assert_eq!(
+            run(crate::query::QuerySpec { methods: crate::query::Methods::Version13, ..query }),
+            Some(OutdatedJob::Methods)
+        );
     }
 }

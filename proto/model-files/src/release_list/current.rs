@@ -3,42 +3,12 @@
 //! They read only the releases that they are given, so the aggregator applies them to its whole list and again to each
 //! agency's part. An agency's current version therefore depends only on what its own signed list can prove after a restore.
 
-use std::fmt;
-
 use super::Release;
 
-/// Why a finished job's model is only a candidate.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Candidacy {
-    /// A version of the name has been promoted.
-    AfterPromotion,
-    /// The model does not keep all output columns of the version with this address.
-    OtherOutputs(String),
-}
-
-impl Candidacy {
-    /// Returns the reason why `next` does not become current by itself, given the releases before it.
-    pub fn find<'a>(
-        next: &Release,
-        earlier: impl IntoIterator<Item = &'a Release>,
-    ) -> Option<Self> {
-        let decided = rank(earlier, &next.name);
-        let latest = decided.last()?;
-        if latest.promotion.is_some() {
-            return Some(Self::AfterPromotion);
-        }
-        let replaced = decided.iter().rfind(|release| release.is_current()).unwrap_or(latest);
-        (!next.find_changes(replaced).is_empty()).then(|| Self::OtherOutputs(replaced.address()))
-    }
-}
-
-impl fmt::Display for Candidacy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AfterPromotion => f.write_str("an operator chooses the current version"),
-            Self::OtherOutputs(other) => write!(f, "its outputs differ from those of {other}"),
-        }
-    }
+/// Whether a model that finishes now becomes the current version of `name` by itself. Only the first one does, because
+/// programs may already rely on any earlier one.
+pub fn is_first_version<'a>(earlier: impl IntoIterator<Item = &'a Release>, name: &str) -> bool {
+    !earlier.into_iter().any(|release| release.name == name && release.finished)
 }
 
 /// Returns the current version of `name`: the one that became current last.
@@ -84,8 +54,8 @@ pub fn mark_superseded<'a>(releases: impl IntoIterator<Item = &'a mut Release>) 
     }
 }
 
-/// Returns the versions of `name` that have been current, in the order in which they last became so. None becomes current
-/// by itself after a promotion, so the promoted ones come last.
+/// Returns the versions of `name` that have been current, in the order in which they last became so. The promoted ones
+/// come last. Stored lists may have several before them, which have become current by themselves.
 fn rank<'a>(releases: impl IntoIterator<Item = &'a Release>, name: &str) -> Vec<&'a Release> {
     let is_decided =
         |release: &&Release| release.name == name && release.finished && !release.candidate;
@@ -121,7 +91,7 @@ mod tests {
                         outputs: Some(outputs(step)),
                         ..Release::default()
                     };
-                    next.candidate = next.finished && Candidacy::find(&next, &releases).is_some();
+                    next.candidate = next.finished && !is_first_version(&releases, "toy");
                     releases.push(next);
                 }
             }
@@ -140,34 +110,24 @@ mod tests {
     #[test]
     fn every_reader_finds_the_version_that_was_decided_on() {
         for (history, current) in [
-            ("a a u", Some(2)),
+            ("a a u", Some(1)),
             ("u b a", Some(2)),
-            ("a a -2", Some(1)),
-            ("a b", Some(1)),
-            ("a b a", Some(3)),
+            ("a a +2", Some(2)),
+            ("a a +2 -2", Some(1)),
             ("a +1 a a", Some(1)),
             ("a b +2 b", Some(2)),
-            ("a a +1", Some(1)),
             ("a +1 a +2 +1 +2", Some(2)),
             // A recall promotes no candidate, and undoes neither a rollback nor a change of the target.
-            ("a b -1", None),
-            ("a -1 b", None),
-            ("a +1 a -1", None),
-            ("a +1 -1 a", None),
+            ("a a -1", None),
+            ("a -1 a", None),
             ("a +1 a a +2 -2", Some(1)),
-            ("a a +1 -1", None),
+            ("a a +2 +1 -1", None),
             ("a +1 a +2 +1 a +3 -3", Some(1)),
             ("a +1 a +2 +1 a +3 -1 -3", None),
             ("a b +2 -2", None),
             ("a b +2 -2 +1", Some(1)),
             // Only columns that are added at the end leave the others in place.
-            ("ab abc", Some(2)),
-            ("ab cab", Some(1)),
-            ("ab ba", Some(1)),
-            ("ab a", Some(1)),
-            ("ab aB", Some(1)),
-            ("ab abc -2", Some(1)),
-            ("ab abc -2 ab", Some(3)),
+            ("ab abc +2 -2", Some(1)),
             ("ab a +2 -2", Some(1)),
             ("ab ba +2 -2", None),
             ("ab ac +2 -2", None),
@@ -181,7 +141,7 @@ mod tests {
     #[test]
     fn an_agency_without_the_current_version_keeps_its_last_one_and_never_a_candidate() {
         for (history, entitled, current) in [
-            ("a a a", &[1, 2][..], Some(2)),
+            ("a a +2 a +3", &[1, 2][..], Some(2)),
             ("a +1 a a +3", &[1, 2], Some(1)),
             ("a +1 a +2 +1", &[2], Some(2)),
             ("a +1 a", &[2], None),

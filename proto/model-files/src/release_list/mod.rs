@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tributary_job::spec::is_printable;
 use tributary_secagg::{Digest, Identity, VerifyingKey};
 
-pub use self::current::{Candidacy, find_current, mark_superseded};
+pub use self::current::{find_current, is_first_version, mark_superseded};
 pub use self::outputs::{Change, Column, Outputs};
 
 /// The file beside an exported model that has its entry, if the model was not current at the time of the export.
@@ -209,8 +209,8 @@ impl Release {
             (self.recall.is_some(), "recalled"),
             (!self.withdrawn.is_empty(), "affected-by-withdrawal"),
             (self.candidate, "candidate"),
-            (self.superseded_by.is_some(), "superseded"),
             (!self.finished, "unfinished"),
+            (self.superseded_by.is_some(), "superseded"),
         ];
         states.into_iter().find(|(applies, _)| *applies).map_or("current", |(_, state)| state)
     }
@@ -228,8 +228,8 @@ impl Release {
         }
         let standing = match (self.superseded_by, self.withheld, &self.promotion) {
             _ if self.candidate => "a candidate".to_owned(),
-            (Some(version), ..) => format!("superseded by version {version}"),
             _ if !self.finished => "unfinished".to_owned(),
+            (Some(version), ..) => format!("superseded by version {version}"),
             (_, Some(version), _) => {
                 format!("current at this agency, which does not receive version {version}")
             }

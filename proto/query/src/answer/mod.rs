@@ -210,6 +210,13 @@ struct Group {
     merged: usize,
 }
 
+impl Group {
+    fn merge(&mut self, other: &Self) {
+        self.merged += other.merged;
+        self.sums.iter_mut().zip(&other.sums).for_each(|(all, sum)| *all += sum);
+    }
+}
+
 /// A query with the layout and accuracy of its sums.
 struct AnswerRows<'a> {
     spec: &'a QuerySpec,
@@ -322,12 +329,14 @@ impl<'a> AnswerRows<'a> {
     }
 
     fn answer(&self, total: &[i64]) -> Result<Answer, SpecError> {
-        let (mut groups, others) = self.groups(total)?;
+        let (mut groups, mut others) = self.groups(total)?;
         let selection = &self.spec.answer;
         let selection_doubt = self.warn_about_selection(&groups);
         let only_ranked = self.list_only_ranked(&groups);
+        let mut unselected = Vec::new();
         if let Some(having) = &selection.having {
-            groups.retain(|group| self.holds(having, group) == SqlBool::Yes);
+            unselected
+                .extend(groups.extract_if(.., |group| self.holds(having, group) != SqlBool::Yes));
         }
         let mut sorted: Vec<(Vec<Label>, Group)> = groups
             .into_iter()
@@ -339,9 +348,15 @@ impl<'a> AnswerRows<'a> {
         sorted.sort_by(|(a, _), (b, _)| self.compare(a, b));
         let offset = usize::try_from(selection.offset).unwrap_or(usize::MAX);
         let limit = selection.limit.and_then(|limit| usize::try_from(limit).ok());
-        let shown = sorted.into_iter().map(|(_, group)| group).skip(offset);
+        let mut sorted = sorted.into_iter().map(|(_, group)| group);
+        unselected.extend(sorted.by_ref().take(offset));
+        let mut shown: Vec<Group> = sorted.by_ref().take(limit.unwrap_or(usize::MAX)).collect();
+        // Readers take the row `(other)` for all the rest, so it includes the groups that were not selected.
+        if let Some(others) = &mut others {
+            unselected.into_iter().chain(sorted).for_each(|group| others.merge(&group));
+        }
+        shown.extend(others);
         let mut draws = Draws::new();
-        let shown: Vec<Group> = shown.take(limit.unwrap_or(usize::MAX)).chain(others).collect();
         let mut method_warnings = self.warn_about_columns(&shown);
         // A withheld quantile is an empty cell, which misleads nobody.
         let mut method_doubts =
@@ -382,8 +397,7 @@ impl<'a> AnswerRows<'a> {
                 shown.push(group);
                 continue;
             }
-            others.merged += 1;
-            others.sums.iter_mut().zip(&group.sums).for_each(|(all, sum)| *all += sum);
+            others.merge(&group);
         }
         let shows_merged_group = others.merged > 0
             && (self.accuracy.deviation > 0.0 || size.evaluate(&others.sums) > 0.0);

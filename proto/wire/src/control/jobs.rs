@@ -57,16 +57,19 @@ pub struct SubmitJob {
     pub from_job: Option<JobName>,
     /// The manifest version of the client's release.
     pub manifest_version: u32,
+    /// The SQL text of a query, for display. It is empty for other jobs.
+    pub sql: String,
 }
 
 impl TryFrom<v1::SubmitJobRequest> for SubmitJob {
     type Error = WireError;
 
     fn try_from(m: v1::SubmitJobRequest) -> Result<Self, WireError> {
-        let found = m.job_toml.len();
+        let (found, sql_bytes) = (m.job_toml.len(), m.sql.len());
         let from_job = Some(m.from_job).filter(|job| !job.is_empty());
         Ok(Self {
             manifest_version: m.manifest_version,
+            sql: bounded("submit.sql", m.sql, sql_bytes, 0, MAX_JOB_BYTES)?,
             job_toml: bounded("submit.job_toml", m.job_toml, found, 1, MAX_JOB_BYTES)?,
             from_job: from_job.map(|job| JobName::parse("submit.from_job", job)).transpose()?,
         })
@@ -77,6 +80,7 @@ impl From<SubmitJob> for v1::SubmitJobRequest {
     fn from(m: SubmitJob) -> Self {
         Self {
             job_toml: m.job_toml,
+            sql: m.sql,
             from_job: m.from_job.map(|job| job.0).unwrap_or_default(),
             manifest_version: m.manifest_version,
         }

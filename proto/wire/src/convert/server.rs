@@ -72,6 +72,7 @@ impl From<ToNode> for v1::ServerFrame {
                 start: m.start.map(Into::into),
                 compared: m.compared.map(Into::into),
                 rank: m.rank,
+                has_all_holders: m.has_all_holders,
                 requester: m.requester.map(Into::into),
             }),
             ToNode::Secagg(m) => Frame::Secagg(m.into()),
@@ -133,6 +134,7 @@ fn parse_job_offer(m: v1::JobOffer) -> Result<JobOffer, WireError> {
         start: m.start.map(parse_job_start).transpose()?,
         compared: m.compared.map(parse_job_start).transpose()?,
         rank: m.rank,
+        has_all_holders: m.has_all_holders,
         requester: m.requester.map(parse_requester).transpose()?,
     })
 }

@@ -132,6 +132,8 @@ pub struct JobOffer {
     pub rank: Option<u64>,
     /// The user who submitted the job, if the aggregator names one.
     pub requester: Option<Requester>,
+    /// Whether the job includes every agency that offers its dataset, so that its submitter has not chosen among them.
+    pub has_all_holders: bool,
 }
 
 impl JobOffer {

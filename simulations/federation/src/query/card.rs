@@ -155,6 +155,7 @@ fn save(path: &Path, heading: &str, codebook: &Codebook) -> Result<(), Simulatio
     let text = text.map_err(|error| {
         SimulationError::Data(format!("{} was not written: {error}", path.display()))
     })?;
-    let mut file = tributary_files::create_new(path, 0o600).map_err(SimulationError::io(path))?;
+    let mut file = tributary_files::create_new(path, tributary_files::PRIVATE)
+        .map_err(SimulationError::io(path))?;
     write!(file, "{heading}\n{text}").map_err(SimulationError::io(path))
 }

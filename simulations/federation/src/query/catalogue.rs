@@ -223,7 +223,8 @@ pub fn pool_for_job(
     while headers.iter().any(|header| header_has_column(header, &site)) {
         site.push_str("_folder");
     }
-    let output_file = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
+    let output_file = tributary_files::create_new(out, tributary_files::PRIVATE)
+        .map_err(SimulationError::io(out))?;
     let written = write_rows(&files, &headers, &shared, &site, output_file, out);
     written
         .and_then(|()| write_pooled_card(&tables, &shared, roles.optional, roles.texts, out))

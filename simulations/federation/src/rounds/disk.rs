@@ -90,6 +90,7 @@ impl Disk {
             // A simulation has no approvals and no pinned keys.
             StateChange::Requested { .. }
             | StateChange::RequestClosed { .. }
+            | StateChange::FirstStandingSet { .. }
             | StateChange::Pinned(_)
             | StateChange::StudyOffered { .. }
             | StateChange::StudyEnded { .. } => {}

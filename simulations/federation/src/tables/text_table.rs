@@ -12,6 +12,7 @@ use tributary_data::source::survey::select_all;
 use tributary_data::source::{Cell, Defect, JsonLines, Number, Row, Table, column_key};
 
 use crate::error::SimulationError;
+use crate::tables::partition::UsedColumns;
 use crate::tables::user_tables::TableFile;
 
 /// The numbers of rows that a table's copy lacks.
@@ -62,15 +63,16 @@ impl<'a> TextTable<'a> {
         Ok(Self { nested_fields: nested, ..Self::from_table(file, table, names)? })
     }
 
-    /// Like [`Self::open`], with the names of a folder's files, which a job may use as its key.
-    pub(crate) fn open_for_copy(file: &'a TableFile) -> Result<Self, SimulationError> {
+    /// Opens a file and selects its `used` columns. They may include the names of a folder's files, which a job may use
+    /// as its key.
+    pub(crate) fn open_for_copy(
+        file: &'a TableFile,
+        used: &UsedColumns,
+    ) -> Result<Self, SimulationError> {
         let table = Self::open(file)?;
-        if !file.has_file_per_row() {
-            return Ok(table);
-        }
-        let names =
-            table.names.iter().map(String::as_str).chain([tributary_data::source::FILE_NAME]);
-        Self::open_columns(file, &Vec::from_iter(names))
+        let file_name = file.has_file_per_row().then_some(tributary_data::source::FILE_NAME);
+        let names = table.names.iter().map(String::as_str).chain(file_name);
+        Self::open_columns(file, &used.select(names))
     }
 
     /// Opens a file and selects only `columns`. An empty selection suffices for counting rows.

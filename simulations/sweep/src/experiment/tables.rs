@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use toml::{Table, Value};
 use tributary_federation::result_key;
+use tributary_federation::tables::partition::UsedColumns;
 use tributary_job::spec::DataSpec;
 use tributary_settings::LINE_FIELD;
 
@@ -32,7 +33,7 @@ pub struct Sources<'a> {
     path: &'a Path,
     /// The base scenario's `agencies` setting, before any `[[vary]]` override.
     agencies: Option<&'a Value>,
-    by_scenario: BTreeMap<String, Arc<Source>>,
+    by_scenario: BTreeMap<(String, UsedColumns), Arc<Source>>,
     file_hashes: BTreeMap<PathBuf, String>,
 }
 
@@ -76,10 +77,13 @@ impl<'a> Sources<'a> {
         }
         let settings_error = |e: toml::ser::Error| SimulationError::Settings(e.to_string());
         let text = toml::to_string(&scenario).map_err(settings_error)?;
-        if let Some(source) = self.by_scenario.get(&text) {
+        // Tables are copied with only the columns that their cells read.
+        let key = (text.clone(), UsedColumns::of(&parsed.job.data));
+        if let Some(source) = self.by_scenario.get(&key) {
             return Ok(Arc::clone(source));
         }
-        let parsed = parse(&text, self.path)?;
+        let mut parsed = parse(&text, self.path)?;
+        parsed.other_columns = key.1.beyond(&UsedColumns::of(&parsed.job.data));
         // Tables that need format conversion are copied.
         let needs_conversion = |own_tables: &UserTables| !own_tables.are_plain(&parsed.job);
         let is_derived = is_derived
@@ -89,11 +93,12 @@ impl<'a> Sources<'a> {
         parts.push(job.map_err(SimulationError::settings)?);
         if is_derived {
             self.hash_input_files(&scenario, &parsed, &mut parts)?;
+            parts.extend(parsed.other_columns.iter().cloned());
         }
         let parts: Vec<&[u8]> = parts.iter().map(String::as_bytes).collect();
         let id = tributary_secagg::hash("tributary/sweep/tables/v2", &parts).to_string();
         let source = Arc::new(Source { scenario: parsed, id, is_derived, digest: OnceLock::new() });
-        self.by_scenario.insert(text, Arc::clone(&source));
+        self.by_scenario.insert(key, Arc::clone(&source));
         Ok(source)
     }
 

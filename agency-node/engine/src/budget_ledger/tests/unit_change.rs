@@ -1,4 +1,4 @@
-//! Tests that an account's privacy unit changes only while nothing is reserved or charged.
+//! Tests that an account's privacy unit never changes in a way that creates budget.
 
 use super::*;
 
@@ -28,7 +28,7 @@ fn the_unit_of_an_unused_account_changes_for_all_its_datasets() {
 }
 
 #[test]
-fn the_unit_is_fixed_by_a_charge_an_exact_job_a_write_off_or_imported_spending() {
+fn a_used_account_changes_only_to_persons_and_keeps_its_spending() {
     let identity = identity();
     let (mut charged, mut charged_entries) = new_ledger(&identity);
     let prefix = charged_entries.clone();
@@ -54,8 +54,16 @@ fn the_unit_is_fixed_by_a_charge_an_exact_job_a_write_off_or_imported_spending()
     restored.absorb(&entries, &charged_entries, AT, &identity).unwrap();
 
     for mut ledger in [charged, exact, written_off, restored] {
-        let refused = ledger.change_unit("e", ProtectedUnit::Person, AT, &identity);
+        let before = ledger.status("e").unwrap();
+        let refused = ledger.change_unit("e", ProtectedUnit::Silo, AT, &identity);
         assert!(matches!(refused, Err(BudgetError::UnitFixed { .. })), "{refused:?}");
-        assert_eq!(ledger.status("e").unwrap().unit, ProtectedUnit::Record);
+        ledger.change_unit("e", ProtectedUnit::Person, AT, &identity).unwrap();
+        let expected =
+            BudgetStatus { unit: ProtectedUnit::Person, spent_per_record: true, ..before };
+        assert_eq!(ledger.status("d").unwrap(), expected);
+        for unit in [ProtectedUnit::Record, ProtectedUnit::Person] {
+            let refused = ledger.change_unit("e", unit, AT, &identity);
+            assert!(matches!(refused, Err(BudgetError::UnitFixed { .. })), "{refused:?}");
+        }
     }
 }

@@ -65,6 +65,8 @@ pub struct StudyBudget {
     pub share_allowed: f64,
     /// The share that the study's jobs have spent or reserved.
     pub share_taken: f64,
+    /// The part of `share_taken` that is spent.
+    pub share_spent: f64,
     /// The share that is neither spent nor reserved. It is available to jobs inside and outside this study.
     pub share_left: f64,
     /// The budget of each open period.
@@ -96,6 +98,8 @@ impl StudyBrief {
         let accounts = ledger.default_accounts(&study.dataset);
         let share_taken =
             accounts.iter().map(|account| account.share_of_study(&key)).fold(0.0, f64::max);
+        let share_spent =
+            accounts.iter().map(|account| account.share_spent_by_study(&key)).fold(0.0, f64::max);
         let budget = most_used(accounts).map(|account| {
             let status = account.status();
             StudyBudget {
@@ -104,6 +108,7 @@ impl StudyBrief {
                 limit: status.limit,
                 share_allowed: account.limit.share_of_epsilon(study.epsilon).min(1.0),
                 share_taken,
+                share_spent,
                 share_left: status.share_left,
                 periods: ledger.period_budgets(&study.dataset),
             }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_catalogue::{ColumnCard, DatasetCard, Study, UnpublishedColumns};
+use tributary_catalogue::{ColumnCard, DatasetCard, Study, Terms, UnpublishedColumns};
 use tributary_data::source::column_key;
 use tributary_job::JobSpec;
 
@@ -28,10 +28,20 @@ pub type DerivedColumns = BTreeMap<String, Vec<String>>;
 
 /// Extends a card so that columns derived from hidden columns are hidden too, except for derived columns that have
 /// their own entry on the card. A Parquet list counts as derived from its fields.
-pub fn with_derived_columns(card: CardLookup, derived: Option<&DerivedColumns>) -> CardLookup {
+pub(super) fn with_derived_columns(
+    card: CardLookup,
+    derived: Option<&DerivedColumns>,
+) -> CardLookup {
     let card = card.map(|found| found.map(hide_lists_of_hidden_fields));
     let Some(derived) = derived.filter(|derived| !derived.is_empty()) else { return card };
     card.map(|found| found.map(|card| hide_derived_columns(card, derived)))
+}
+
+/// Reduces a withdrawn card to what still applies, which is only that it hides columns. Returns `None` if it hides none.
+pub(super) fn keep_hidden_columns(mut card: DatasetCard) -> Option<DatasetCard> {
+    card.columns.retain(|_, column| column.hidden);
+    card.terms = Terms { permission: "NRES".to_owned(), modifiers: Vec::new() };
+    (!card.columns.is_empty()).then_some(card)
 }
 
 fn hide_lists_of_hidden_fields(card: DatasetCard) -> DatasetCard {

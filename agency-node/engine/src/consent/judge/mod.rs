@@ -7,16 +7,17 @@
 pub mod lapse;
 
 use time::OffsetDateTime;
+use tributary_catalogue::review_reasons;
 use tributary_job::{JobSpec, Operation};
 
 use self::lapse::Lapse;
 use super::approval_set::{ApprovalSet, ApprovalSummary};
-use super::columns::{CardLookup, ColumnCheck, with_derived_columns};
+use super::columns::{CardLookup, ColumnCheck};
 use super::error::{ApprovalError, VersionError};
 use super::statement::SignedApproval;
 use super::studies::{self, JobAccess};
 use super::validity::{ApprovalLapse, ApprovalSubject, SubjectKind};
-use super::{Consent, projects, review};
+use super::{Consent, projects, standing};
 use crate::policy::{self, Policy};
 
 /// A job, with the facts on which its verdict depends.
@@ -37,6 +38,8 @@ pub struct JobCase<'a> {
     pub rounds: u32,
     /// Number of colluding agencies that the job's masks and noise tolerate.
     pub colluders: u16,
+    /// Whether every sum of the job must include all of its agencies.
+    pub needs_all_agencies: bool,
     /// Whether this node has already accepted the job and reserved its budget.
     pub is_admitted: bool,
     /// The hash of the job whose model this job trains further, hex.
@@ -192,7 +195,7 @@ impl JobCase<'_> {
 
     /// Returns the dataset card, extended to hide columns that the mapping derives from hidden ones.
     fn effective_card(&self, consent: &Consent) -> CardLookup {
-        with_derived_columns((self.card)(), consent.derived_columns.get(&self.spec.dataset))
+        consent.effective_card(&self.spec.dataset, (self.card)())
     }
 
     /// Columns that the job reads and that the dataset's card hides.
@@ -307,9 +310,7 @@ fn find_basis(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict
     let planned = (case.releases, case.rounds);
     let covers_job = |auto: &&policy::Automatic| auto.covers(case.spec, case.epsilon, planned);
     if let Some(auto) = rules.auto.as_ref().filter(covers_job).filter(|_| by_policy) {
-        if let Some(objection) =
-            review::find_review_reason(case.spec, policy.lists_network(case.spec))
-        {
+        if let Some(objection) = review_reasons(case.spec, policy.lists_network(case.spec)).next() {
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
             return fallback_verdict
                 .unwrap_or_else(|| Verdict::Pending(format!("{awaited_stewards}; {objection}")));
@@ -325,6 +326,11 @@ fn find_basis(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict
                     Verdict::Pending(format!("{awaited_stewards}; {column_problem}"))
                 }
             });
+        }
+        if let Some(objection) = standing::find_objection(consent, case) {
+            let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
+            return fallback_verdict
+                .unwrap_or_else(|| Verdict::Pending(format!("{awaited_stewards}; {objection}")));
         }
         let max_epsilon = auto.max_epsilon_per_year;
         let Some(max_epsilon) = max_epsilon.filter(|max_epsilon| {
@@ -343,5 +349,7 @@ fn find_basis(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict
         .unwrap_or_else(|| Verdict::Pending(subject.describe_awaited_stewards(rules, consent)))
 }
 
+#[cfg(test)]
+mod review_tests;
 #[cfg(test)]
 mod tests;

@@ -70,6 +70,7 @@ impl ApprovalFixture {
         let (version, yearly_epsilon) =
             (|| self.version.clone().map_err(VersionError::Unreadable), || self.yearly_epsilon);
         let case = JobCase {
+            needs_all_agencies: true,
             agency: "a",
             job,
             spec: &self.spec,

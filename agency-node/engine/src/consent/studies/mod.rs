@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
-use tributary_catalogue::{DatasetCard, Study, Terms, TermsMatch, fit};
+use tributary_catalogue::{DatasetCard, Study, Terms, TermsMatch, fit, review_reasons};
 
 use super::approval_set::{ApprovalSet, ApprovalSummary};
 use super::columns::{CardLookup, ColumnCheck};
@@ -17,7 +17,7 @@ use super::judge::{ApprovalBasis, JobCase, Verdict};
 pub use super::statement::study_end;
 use super::statement::{SignedApproval, parse_time};
 use super::validity::{ANY_VERSION, ApprovalLapse, ApprovalSubject, SubjectKind};
-use super::{Consent, projects, review};
+use super::{Consent, projects};
 use crate::policy::{self, Policy, TermsRule};
 
 /// The terms of use on a dataset's card, or `None` if the dataset has no card.
@@ -241,7 +241,7 @@ pub(super) fn check_access(
         StudyStatus::Approved { grounds, .. } => {
             let uncovered_reason = match grounds {
                 ApprovalBasis::Study { own_networks, .. } => {
-                    let objection = review::find_review_reason(case.spec, own_networks);
+                    let objection = review_reasons(case.spec, own_networks).next();
                     let objection = objection.map(|objection| objection.to_string());
                     objection.or_else(|| columns.describe_uncovered(study))
                 }

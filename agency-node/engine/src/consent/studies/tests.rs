@@ -95,6 +95,7 @@ impl StudyFixture {
 
     fn verdict(&self) -> Verdict {
         let case = JobCase {
+            needs_all_agencies: true,
             agency: "a",
             job: "j",
             spec: &self.spec,

@@ -131,5 +131,12 @@ pub(super) fn budget_refusal(error: BudgetError) -> Deferral {
 }
 
 fn budget_spent(local: String) -> Deferral {
-    Deferral { local, ..Refusal::new(RefusalCode::BudgetSpent, "see the node's log").into() }
+    Deferral {
+        local,
+        ..Refusal::new(
+            RefusalCode::BudgetSpent,
+            "the agency has too little budget left for this epsilon",
+        )
+        .into()
+    }
 }

@@ -10,4 +10,5 @@ pub(crate) mod postponed;
 pub(crate) mod precedence;
 pub(crate) mod rate_limit;
 pub(crate) mod read_retry;
+mod standing_set;
 pub(crate) mod trial;

@@ -135,6 +135,9 @@ impl Engine {
             Ok(parsed) => parsed,
             Err(refusal) => return self.refuse(now, hash, &refusal.into(), out),
         };
+        if offer.has_all_holders {
+            self.adopt_first_standing_set(&offered.job, out);
+        }
         let seen_event = self.offer_limiter.mark_seen(hash).then(|| Event::OfferSeen {
             job: job_event(&offered.job),
             aggregator_key: self.setup.aggregator.fingerprint(),

@@ -17,7 +17,7 @@ use super::job::ActiveJob;
 use super::{DatasetSource, Engine, Now, Output, StateChange, reply};
 use crate::audit::{self, Event};
 use crate::budget_ledger::JobCost;
-use crate::consent::{ApprovalBasis, JobCase, Verdict, VersionError, judge_job, pins};
+use crate::consent::{ApprovalBasis, JobCase, Verdict, VersionError, judge_job, pins, standing};
 use crate::engine::admission::deferral::{Deferral, Obstacle, schema_mismatch};
 use crate::policy::Refusal;
 use crate::policy::RosterTrust;
@@ -124,6 +124,7 @@ impl Engine {
             epsilon,
             rounds: job.plan().rounds_to_permit(),
             colluders: job.plan().thresholds.corrupt,
+            needs_all_agencies: standing::needs_all_agencies(job),
             is_admitted: self.ledger.has_reservation(&spec.dataset, &hash),
             predecessor: job.manifest().start.as_ref().map(|start| start.job.as_str()),
             yearly_epsilon: &yearly_epsilon,

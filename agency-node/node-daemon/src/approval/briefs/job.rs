@@ -5,7 +5,6 @@ use tributary_value::number::format_thousands;
 
 use super::{REVEALS_CHANGE, approvals_section, requester, short_hash};
 use crate::budget_ledger::{describe_left, format_share};
-use crate::consent::Decision;
 use crate::consent::brief::{
     BudgetImpact, BudgetShares, DataSummary, JobBrief, NamedStudy, PrivacySummary, RosterMember,
     WorkSummary,
@@ -20,7 +19,6 @@ pub fn job_sections(brief: &JobBrief, has_ended: bool) -> Vec<Section> {
     let policy_refusal = brief.policy.as_ref().map(|why| {
         Text::from_markdown(format!("**the policy refuses the job:** {}", escape_markdown(why)))
     });
-    let steward_refusal = brief.decision.as_ref().and_then(Decision::refusal);
     vec![
         requester_section(brief),
         match &brief.query_description[..] {
@@ -45,7 +43,8 @@ pub fn job_sections(brief: &JobBrief, has_ended: bool) -> Vec<Section> {
         Section::new("What leaves this node").list(&brief.leaves),
         Section::new("Participating agencies").table(roster_table(&brief.roster)),
         // `people` is the number of approvals that the job requires.
-        approvals_section(&brief.approvals, brief.people, steward_refusal).warn(policy_refusal),
+        approvals_section(&brief.approvals, brief.people, brief.decision.as_ref())
+            .warn(policy_refusal),
     ]
 }
 

@@ -7,7 +7,7 @@ mod study;
 
 use tributary_render::Section;
 
-use crate::consent::{ANY_VERSION, ApprovalSummary};
+use crate::consent::{ANY_VERSION, ApprovalSummary, Decision};
 
 pub use job::{describe_cost, describe_speed, job_sections};
 pub use study::{describe_research, describe_study_budget, study_sections, terms_section};
@@ -23,11 +23,11 @@ pub fn status_section(state: &str, why: &str, first_offered: &str, warnings: &[S
     Section::new("Status").facts(facts).warn(warnings)
 }
 
-/// Renders the approvals of a job or study and the number still needed, or the `refusal` that cancelled them.
+/// Renders the approvals of a job or study and the number still needed, or the latest `decision` if it has cancelled them.
 fn approvals_section(
     approvals: &[ApprovalSummary],
     required_approvals: u32,
-    refusal: Option<String>,
+    decision: Option<&Decision>,
 ) -> Section {
     let line = |approval: &ApprovalSummary| {
         let ApprovalSummary { steward, issued, expires, dataset_version, problem } = approval;
@@ -52,11 +52,12 @@ fn approvals_section(
     let missing = missing.map(|more| {
         format!("{valid} of {required_approvals} required data stewards have approved: {more}")
     });
-    let undecided = approvals.is_empty().then(|| "no decision has been made yet".to_owned());
+    let undecided = || approvals.is_empty().then(|| "no decision has been made yet".to_owned());
+    let history = decision.and_then(Decision::withdrawal).or_else(undecided);
     let section = Section::new("Approvals");
-    match refusal {
+    match decision.and_then(Decision::refusal) {
         Some(refusal) => section.warn([refusal]),
-        None => section.list(approvals.iter().map(line).chain(undecided).chain(missing)),
+        None => section.list(approvals.iter().map(line).chain(history).chain(missing)),
     }
 }
 

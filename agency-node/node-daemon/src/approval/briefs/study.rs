@@ -7,7 +7,6 @@ use tributary_render::{Section, Table, Text};
 
 use super::{approvals_section, requester};
 use crate::budget_ledger::{describe_left, format_share};
-use crate::consent::Decision;
 use crate::consent::brief::{MODEL_RECIPIENTS, StudyBrief, StudyBudget, TermFit};
 
 /// Renders all sections of a study's brief, without its title and purpose.
@@ -17,9 +16,8 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
         "" => "no ethics committee approval is cited",
         document => document,
     };
-    let refusal = brief.decision.as_ref().and_then(Decision::refusal);
     if let Some(project) = study.charter_project() {
-        let approvals = approvals_section(&brief.approvals, brief.people, refusal);
+        let approvals = approvals_section(&brief.approvals, brief.people, brief.decision.as_ref());
         return vec![
             requester_section(brief),
             project_section(project, study),
@@ -54,7 +52,7 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
     sections.extend([
         budget_section(brief),
         terms_section(brief),
-        approvals_section(&brief.approvals, brief.people, refusal),
+        approvals_section(&brief.approvals, brief.people, brief.decision.as_ref()),
     ]);
     sections
 }
@@ -157,10 +155,15 @@ fn budget_section(brief: &StudyBrief) -> Section {
 
 /// Describes what a study may use and has used, and what is left, as shares of the budget.
 pub fn describe_study_budget(brief: &StudyBrief, budget: &StudyBudget) -> String {
-    let [allowed, taken] = [budget.share_allowed, budget.share_taken].map(format_share);
+    let reserved_share = budget.share_taken - budget.share_spent;
+    let [allowed, spent, reserved] =
+        [budget.share_allowed, budget.share_spent, reserved_share].map(format_share);
     let (whose, at_most) =
         if budget.periods.is_empty() { ("the", "") } else { ("each period's", "at most ") };
-    let used = (budget.share_taken > 0.0).then(|| format!(", and has used {at_most}{taken}"));
+    let reserved = (reserved_share > 1e-9)
+        .then(|| format!(", with {reserved} more reserved for its unfinished jobs"));
+    let used = (budget.share_taken > 0.0)
+        .then(|| format!(", and has spent {at_most}{spent}{}", reserved.unwrap_or_default()));
     format!(
         "This {} may use up to {allowed} of {whose} budget (epsilon {} in total){}; {}.",
         brief.kind,

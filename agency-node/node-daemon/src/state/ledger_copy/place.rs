@@ -67,7 +67,11 @@ impl Place {
             Self::Folder(folder) => {
                 let (parent, file) = (folder.clone(), folder.join(name));
                 run_blocking(folder, FOLDER_TIMEOUT, move || {
-                    tributary_files::replace(&file, text.as_bytes(), Some(0o600))?;
+                    tributary_files::replace(
+                        &file,
+                        text.as_bytes(),
+                        Some(tributary_files::PRIVATE),
+                    )?;
                     sync_folder(&parent)
                 })
                 .await

@@ -53,7 +53,7 @@ impl ReleaseStore {
     /// Replaces the latest comparison of a release that the agency holds. Only the node's user can read the file.
     pub fn keep_comparison(&self, job: &str, against: Against, kept: &Kept) -> anyhow::Result<()> {
         let path = self.comparison_path(job, against);
-        replace(&path, &serde_json::to_vec(kept)?, Some(0o600))
+        replace(&path, &serde_json::to_vec(kept)?, Some(tributary_files::PRIVATE))
             .with_context(|| format!("writing {}", path.display()))
     }
 

@@ -80,6 +80,20 @@ impl Storage {
         Ok(sqlx::query_as(select).bind(first).bind(limit).fetch_all(&self.pool).await?)
     }
 
+    /// Returns up to `limit` numbered lines before sequence number `end`, newest first.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn audit_before(
+        &self,
+        end: i64,
+        limit: u32,
+    ) -> Result<Vec<(i64, String)>, StorageError> {
+        let select =
+            "SELECT sequence, line FROM audit WHERE sequence < ? ORDER BY sequence DESC LIMIT ?";
+        Ok(sqlx::query_as(select).bind(end).bind(limit).fetch_all(&self.pool).await?)
+    }
+
     /// Returns the latest lines of the audit log, newest last.
     ///
     /// # Errors

@@ -17,6 +17,26 @@ impl Storage {
         Ok(rows.into_iter().collect())
     }
 
+    /// Returns the text of each card that was withdrawn and has not been replaced, by dataset name.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn withdrawn_cards(&self) -> Result<BTreeMap<String, String>, StorageError> {
+        let select = "SELECT dataset, withdrawn_text FROM card WHERE withdrawn_text IS NOT NULL";
+        let rows: Vec<(String, String)> = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        Ok(rows.into_iter().collect())
+    }
+
+    /// Returns the text of a dataset's newest card, even if that card was withdrawn, or an empty string.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn newest_card(&self, dataset: &str) -> Result<String, StorageError> {
+        let select = "SELECT coalesce(text, withdrawn_text, '') FROM card WHERE dataset = ?";
+        let text = sqlx::query_scalar(select).bind(dataset).fetch_optional(&self.pool).await?;
+        Ok(text.unwrap_or_default())
+    }
+
     /// Returns the version of a dataset's newest card, even if that card was withdrawn, or 0 if the dataset never had a
     /// card.
     ///
@@ -40,7 +60,8 @@ impl Storage {
         text: &str,
     ) -> Result<(), StorageError> {
         let insert = "INSERT INTO card (dataset, version, text) VALUES (?, ?, ?) \
-                      ON CONFLICT (dataset) DO UPDATE SET version = excluded.version, text = excluded.text";
+                      ON CONFLICT (dataset) DO UPDATE SET version = excluded.version, text = excluded.text, \
+                      withdrawn_text = NULL";
         let insert = sqlx::query(insert).bind(dataset).bind(i64::from(version)).bind(text);
         insert.execute(&self.pool).await?;
         self.copy_decisions().await
@@ -51,7 +72,7 @@ impl Storage {
     /// # Errors
     /// Fails on database errors.
     pub async fn withdraw_card(&self, dataset: &str) -> Result<bool, StorageError> {
-        let update = "UPDATE card SET text = NULL WHERE dataset = ? AND text IS NOT NULL";
+        let update = "UPDATE card SET withdrawn_text = text, text = NULL WHERE dataset = ? AND text IS NOT NULL";
         let result = sqlx::query(update).bind(dataset).execute(&self.pool).await?;
         self.copy_decisions().await?;
         Ok(result.rows_affected() > 0)
@@ -76,6 +97,7 @@ mod tests {
         assert!(storage.withdraw_card("d").await.unwrap());
         assert!(!storage.withdraw_card("d").await.unwrap());
         assert_eq!(storage.cards().await.unwrap().len(), 1);
+        assert_eq!(storage.newest_card("d").await.unwrap(), "two");
         assert_eq!(
             storage.newest_card_version("d").await.unwrap(),
             2,

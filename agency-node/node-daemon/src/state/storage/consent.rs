@@ -3,6 +3,8 @@
 //! Like the rest of the storage, this module does not interpret them. [`judge_job`](crate::consent::judge_job) decides
 //! whether an approval is valid.
 
+use std::collections::BTreeSet;
+
 use sqlx::sqlite::SqliteConnection;
 use tributary_data::mapping::Mapping;
 use tributary_secagg::VerifyingKey;
@@ -29,6 +31,13 @@ pub enum Change<'a> {
     Pin(&'a PeerRow),
     /// Another agency's signing key is unpinned.
     Unpin(&'a str),
+    /// A dataset's standing set of agencies is replaced.
+    StandingSet {
+        /// The dataset's name.
+        dataset: &'a str,
+        /// The agencies.
+        agencies: &'a BTreeSet<String>,
+    },
     /// A decision about a job or study is stored.
     Decide {
         /// The hash of the job or study, in hex.
@@ -119,6 +128,10 @@ pub(super) async fn apply(
         Change::Declare { dataset, records } => {
             let update = "UPDATE dataset SET declared_records = ? WHERE name = ?";
             sqlx::query(update).bind(to_sql_integer(records, "declared records")?).bind(dataset)
+        }
+        Change::StandingSet { dataset, agencies } => {
+            let replace = "INSERT OR REPLACE INTO standing_set (dataset, agencies) VALUES (?, ?)";
+            sqlx::query(replace).bind(dataset).bind(serde_json::json!(agencies).to_string())
         }
         Change::Unpin(agency) => sqlx::query("DELETE FROM peer WHERE agency = ?").bind(agency),
         Change::Decide { job, decision } => {
@@ -218,6 +231,7 @@ impl Storage {
                 .collect(),
             peers: peers.collect(),
             studies: self.known_studies().await?,
+            withdrawn_cards: self.withdrawn_cards().await?,
             derived_columns: self.datasets().await?.iter().filter_map(derived_columns).collect(),
             ..Consent::default()
         };
@@ -225,6 +239,13 @@ impl Storage {
             let decision: Decision = serde_json::from_str(&text)
                 .map_err(|e| StorageError::Corrupt(format!("decision: {e}")))?;
             consent.decide(&job, decision);
+        }
+        let select = "SELECT dataset, agencies FROM standing_set";
+        let sets: Vec<(String, String)> = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        for (dataset, text) in sets {
+            let agencies = serde_json::from_str(&text)
+                .map_err(|e| StorageError::Corrupt(format!("standing set: {e}")))?;
+            consent.standing_sets.insert(dataset, agencies);
         }
         Ok(consent)
     }

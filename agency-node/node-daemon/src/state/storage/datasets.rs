@@ -1,5 +1,6 @@
 //! Stores the paths, formats and mappings of registered datasets, without interpreting them.
 
+use std::collections::BTreeSet;
 use tributary_catalogue::DatasetCard;
 use tributary_data::mapping::CardRules;
 use tributary_files::Flush;
@@ -42,6 +43,25 @@ pub struct Source {
 }
 
 impl Storage {
+    /// Returns the datasets of which the agency has never said whether a person can have several rows.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn unasked_units(&self) -> Result<BTreeSet<String>, StorageError> {
+        let names = sqlx::query_scalar("SELECT dataset FROM unasked_unit").fetch_all(&self.pool);
+        Ok(names.await?.into_iter().collect())
+    }
+
+    /// Records that the agency has stated a dataset's privacy unit.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn settle_unit(&self, dataset: &str) -> Result<(), StorageError> {
+        let delete = sqlx::query("DELETE FROM unasked_unit WHERE dataset = ?").bind(dataset);
+        delete.execute(&self.pool).await?;
+        Ok(())
+    }
+
     /// Registers a dataset atomically with its budget ledger entry. `entry` is `None` if the ledger already has the
     /// dataset's budget account.
     ///

@@ -188,9 +188,7 @@ impl Storage {
     /// Fails if the database cannot be opened or written, or its schema is newer than this software.
     pub async fn open(data_dir: &Path) -> Result<Self, StorageError> {
         let path = data_dir.join(FILE);
-        // Create the file before SQLite does, so that only its owner can read it.
-        tributary_files::open_private(&path)
-            .map_err(|e| StorageError::Database(sqlx::Error::Io(e)))?;
+        database::create_private(&path).map_err(|e| StorageError::Database(sqlx::Error::Io(e)))?;
         let options = SqliteConnectOptions::new()
             .filename(&path)
             .create_if_missing(true)

@@ -113,6 +113,11 @@ pub(super) async fn apply(
             let insert = sqlx::query(insert).bind(&row.agency).bind(&row.fingerprint);
             insert.bind(&row.origin).bind(&row.added)
         }
+        StateChange::FirstStandingSet { dataset, agencies } => {
+            // Keep a set that a data steward has chosen in the meantime.
+            let insert = "INSERT OR IGNORE INTO standing_set (dataset, agencies) VALUES (?, ?)";
+            sqlx::query(insert).bind(dataset).bind(serde_json::json!(agencies).to_string())
+        }
         StateChange::StudyOffered { study, text, until, at } => {
             return studies::insert(connection, (study, text), until, at).await;
         }

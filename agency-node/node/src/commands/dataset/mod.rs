@@ -128,8 +128,8 @@ pub enum Dataset {
         #[arg(long)]
         path: PathBuf,
     },
-    /// Change the privacy unit of a dataset's budget, provided that no job has spent any of it and no job in progress
-    /// has reserved any. The daemon may keep running.
+    /// State or change the privacy unit of a dataset's budget. Once a job has spent some of the budget, the only change
+    /// is from `record` to `person`, and what was spent stays spent. The daemon may keep running.
     ///
     /// The change applies to all datasets that share the budget. The command also updates their cards, and lets the
     /// policy allow jobs with the new unit.

@@ -1,4 +1,4 @@
-//! The `tributary node dataset unit` command, which changes the privacy unit of an unused budget.
+//! The `tributary node dataset unit` command, which states or changes the privacy unit of a budget.
 //!
 //! The unit is stated in three places that must agree: the budget ledger, the policy and the dataset's card. The
 //! command brings all three into line, so running it again completes an interrupted change.
@@ -13,6 +13,7 @@ use tributary_job::spec::PrivacyMode;
 use super::{card, fit, format_detection};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::clock::timestamp;
+use crate::commands::budget;
 use crate::commands::policy::document::PolicyFile;
 use crate::commands::support::context::{self, find_dataset};
 use crate::data_dir::DataDir;
@@ -120,14 +121,28 @@ pub(crate) async fn change(
             }
         }
         storage.append_all(&entries).await?;
-        let outcome = format!("{names}: the privacy unit is the {unit}; it was the {old_unit}");
+        let mut outcome = format!("{names}: the privacy unit is the {unit}; it was the {old_unit}");
+        if ledger.status(name).is_some_and(|status| status.spent_per_record) {
+            outcome += &format!(". {}", budget::ledger::SPENT_PER_RECORD);
+        }
         context::audit_command(&storage, "dataset unit", &outcome).await?;
         println!("{outcome}");
     } else {
-        println!("{names}: the privacy unit is the {unit}");
+        let outcome = format!("{names}: the privacy unit is the {unit}");
+        if storage.unasked_units().await?.contains(name) {
+            context::audit_command(&storage, "dataset unit", &outcome).await?;
+        }
+        println!("{outcome}");
     }
-    if let Some(policy) = policy {
-        policy.save(&storage, "dataset unit").await?;
+    storage.settle_unit(name).await?;
+    match (policy, person) {
+        (Some(policy), _) => _ = policy.save(&storage, "dataset unit").await?,
+        (None, Some(column)) => {
+            println!(
+                "when you write the policy, allow the mode `person`, and set person_columns.{name} = {column:?}"
+            );
+        }
+        (None, None) => {}
     }
     for member in &members {
         member.update_card(dir, &storage).await?;
@@ -200,7 +215,7 @@ mod tests {
     use crate::fixtures::{charge, cost, enrolled_data_dir};
 
     #[tokio::test]
-    async fn ledger_policy_and_cards_change_together_until_something_is_charged() {
+    async fn ledger_policy_and_cards_change_together_and_a_used_budget_keeps_its_spending() {
         let (root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let own = BudgetSource::NewAccount(budget_limit(4.0, 1e-6).unwrap());
@@ -258,7 +273,13 @@ mod tests {
         assert!(to_person(None).await.unwrap_err().contains("job one has reserved"));
         let curve = tributary_dp::subsampled_gaussian(1.0, 8.0).unwrap();
         let charged = ledger.charge("b", charge("one", 0), Some(&curve), &at, &identity).unwrap();
-        storage.append_all(&[charged]).await.unwrap();
-        assert!(to_person(None).await.unwrap_err().contains("can no longer change"));
+        let closed = ledger.close("one", &at, &identity).unwrap().unwrap();
+        storage.append_all(&[charged, closed]).await.unwrap();
+        to_person(None).await.unwrap();
+        let changed = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
+        let (before, after) = (ledger.status("a").unwrap(), changed.status("a").unwrap());
+        assert_eq!((after.unit, after.spent), (ProtectedUnit::Person, before.spent));
+        let back = change(&dir, "a", ProtectedUnit::Record, None).await.unwrap_err();
+        assert!(back.to_string().contains("can no longer change"), "{back}");
     }
 }

@@ -65,8 +65,10 @@ struct Desk {
     texts: TableCache<(String, Option<String>), TextFacts>,
     /// The sections on the texts that studies may read.
     study_texts: TableCache<TextColumns, tributary_render::Section>,
-    /// The identifiers of the forms with which an approval was signed, so that reloading the result signs nothing.
-    signed_forms: tokio::sync::Mutex<BTreeSet<String>>,
+    /// The identifiers of the forms that have taken effect.
+    completed_forms: tokio::sync::Mutex<BTreeSet<String>>,
+    /// The cards that stewards have typed and not yet published.
+    card_drafts: pages::card::Drafts,
 }
 
 /// The owner of a browser session: a steward in service mode, or `None` for the user of a local desk's one-time link.
@@ -101,7 +103,8 @@ impl Desk {
             audit_verifier: Default::default(),
             texts: Default::default(),
             study_texts: Default::default(),
-            signed_forms: Default::default(),
+            completed_forms: Default::default(),
+            card_drafts: Default::default(),
         })
     }
 
@@ -212,6 +215,7 @@ fn router(desk: Arc<Desk>) -> Router {
         .route("/cards/{dataset}", get(pages::card::page).post(pages::card::change))
         .route("/budget", get(pages::budget::page))
         .route("/record", get(pages::audit_log::page))
+        .route("/record/audit.jsonl", get(pages::audit_log::download))
         .route("/datasets", get(pages::datasets::page))
         .layer(from_fn_with_state(desk.clone(), gate::gate))
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))

@@ -358,7 +358,7 @@ async fn form_and_command_produce_the_same_study_approval() {
     assert_eq!(study.state(&by_form).state, "approved");
     let terms = ApprovalTerms {
         expires: Duration::days(30),
-        any_version: true,
+        standing_set: false,
         own_networks: true,
         expected_version: None,
     };

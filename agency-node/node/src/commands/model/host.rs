@@ -192,7 +192,7 @@ mod tests {
         std::fs::write(&table, "id,x\na,1\na,2\nb,3\n").unwrap();
         std::fs::write(&mapping, "key = { column = 'id', repeats = 'versions' }").unwrap();
         let line = format!(
-            "agency-node dataset add d --path {} --mapping {} --data-dir {}",
+            "agency-node dataset add d --no-person --path {} --mapping {} --data-dir {}",
             table.display(),
             mapping.display(),
             dir.path().display()

@@ -17,11 +17,12 @@ use crate::state::storage::Change;
 pub(crate) struct ApprovalTerms<'a> {
     /// How long the approval stays valid after it is drafted.
     pub(crate) expires: Duration,
-    /// Whether the approval covers every version of the dataset.
-    pub(crate) any_version: bool,
+    /// Whether a job's agencies become the dataset's standing set.
+    pub(crate) standing_set: bool,
     /// Whether the approval covers jobs with a custom neural network.
     pub(crate) own_networks: bool,
-    /// The dataset version that the steward reviewed, which must still be current.
+    /// The dataset version that the steward reviewed, which must still be current. Without it, the approval of a study
+    /// covers every version, because its end would reveal that a record has changed.
     pub(crate) expected_version: Option<&'a str>,
 }
 
@@ -94,11 +95,11 @@ pub(super) async fn draft(
     context: &CommandContext,
     steward: &str,
     (hash, dataset): (&str, &str),
-    ApprovalTerms { expires, any_version, own_networks, expected_version }: ApprovalTerms<'_>,
+    ApprovalTerms { expires, standing_set, own_networks, expected_version }: ApprovalTerms<'_>,
     end: Option<OffsetDateTime>,
 ) -> anyhow::Result<Approval> {
     ensure_dataset_available(context, hash, dataset).await?;
-    let version = if any_version {
+    let version = if end.is_some() && expected_version.is_none() {
         ANY_VERSION.to_owned()
     } else {
         context.version(dataset).map_err(anyhow::Error::msg)?
@@ -114,7 +115,11 @@ pub(super) async fn draft(
     let expires = issued.checked_add(expires).into_iter().chain(end).min();
     let expires = expires.context("--expires is too far in the future")?.format(&Rfc3339)?;
     let (subject, times) = ((&*context.config.agency, hash), (&*context.now.0, &*expires));
-    Ok(Approval { own_networks, ..Approval::new(subject, (dataset, &version), steward, times) })
+    Ok(Approval {
+        own_networks,
+        standing_set,
+        ..Approval::new(subject, (dataset, &version), steward, times)
+    })
 }
 
 /// Fails if a job or a study may not use its dataset any more.

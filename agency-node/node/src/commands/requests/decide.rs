@@ -11,7 +11,9 @@ use super::approval::{ApprovalReceipt, ApprovalTerms, Effect, Submission, draft,
 use super::studies::{self, OfferedStudy};
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, checked_reason, store_refusal};
-use crate::consent::{Approval, ApprovalBasis, Decision, StudyStatus, Verdict};
+use crate::consent::{Approval, ApprovalBasis, Decision, StudyStatus, Verdict, standing};
+use crate::state::audit::Event;
+use crate::state::storage::Change;
 
 /// Maximum length of a reason, in characters.
 pub(crate) const MAX_REASON: usize = 300;
@@ -40,7 +42,7 @@ pub(crate) async fn approve_request(
         return studies::approve(context, &study, key, terms).await;
     }
     reject_study_only_terms(terms)?;
-    approve(context, prefix, key, terms.expires, terms.expected_version).await
+    approve_job(context, prefix, key, terms).await
 }
 
 /// Drafts the approval that a steward signs for a job or study. Pass the signed result to [`submit_approval`].
@@ -71,10 +73,6 @@ pub(crate) async fn submit_approval(
 
 fn reject_study_only_terms(terms: ApprovalTerms<'_>) -> anyhow::Result<()> {
     ensure!(
-        !terms.any_version,
-        "--any-version applies only to studies: a job is approved for one dataset version only"
-    );
-    ensure!(
         !terms.own_networks,
         "--own-networks applies only to studies: approving a job also approves its custom neural network"
     );
@@ -94,22 +92,29 @@ pub(crate) async fn resolve(
 }
 
 /// Approves a job. An invalid approval is not stored.
+async fn approve_job(
+    context: &CommandContext,
+    job: &str,
+    key: &StewardKey,
+    terms: ApprovalTerms<'_>,
+) -> anyhow::Result<ApprovalReceipt> {
+    let job = approvable_job(context, job).await?;
+    let approval = draft_for_job(context, &job, &key.name, terms).await?;
+    submit_for_job(context, &job, Submission::with_key(approval, key)?).await
+}
+
+/// Approves a job with no further terms.
+#[cfg(test)]
 pub(crate) async fn approve(
     context: &CommandContext,
     job: &str,
     key: &StewardKey,
     expires: Duration,
-    reviewed_version: Option<&str>,
+    expected_version: Option<&str>,
 ) -> anyhow::Result<ApprovalReceipt> {
-    let job = approvable_job(context, job).await?;
-    let terms = ApprovalTerms {
-        expires,
-        any_version: false,
-        own_networks: false,
-        expected_version: reviewed_version,
-    };
-    let approval = draft_for_job(context, &job, &key.name, terms).await?;
-    submit_for_job(context, &job, Submission::with_key(approval, key)?).await
+    let terms =
+        ApprovalTerms { expires, standing_set: false, own_networks: false, expected_version };
+    approve_job(context, job, key, terms).await
 }
 
 /// Returns the job with this hash prefix. Fails if the job has ended, was finally refused, or violates the policy.
@@ -158,6 +163,7 @@ async fn submit_for_job(
         "{steward} approved {name} ({short_hash}) on {dataset} version {version} until {expires}"
     );
     let (policy, prior_consent) = (&context.policy, &context.consent);
+    let replaces_set = submission.approval.standing_set;
     let note = store(context, submission, false, |signed, consent| {
         let validity = context
             .with_case(requested_job, |case| case.check_approval(policy, prior_consent, signed));
@@ -177,7 +183,39 @@ async fn submit_for_job(
             | Verdict::HiddenColumn(why) => Effect::Invalid(validity.err().unwrap_or(why)),
         })
     });
-    Ok(ApprovalReceipt::new(receipt_text, note.await?, false))
+    let mut notes = Vec::from_iter(note.await?);
+    if replaces_set {
+        notes.push(replace_standing_set(context, requested_job).await?);
+    }
+    Ok(ApprovalReceipt::new(
+        receipt_text,
+        Some(notes.join(". ")).filter(|text| !text.is_empty()),
+        false,
+    ))
+}
+
+/// Makes a job's agencies the standing set of its dataset, if as many stewards have signed for that as must approve a job.
+/// Returns a description of the effect.
+async fn replace_standing_set(context: &CommandContext, job: &Job) -> anyhow::Result<String> {
+    let (hash, dataset) = (job.hash().to_string(), &job.spec().dataset);
+    let mut consent = context.storage.consent().await?;
+    if let Some(approvals) = consent.approvals.get_mut(&hash) {
+        approvals.retain(|_, signed| signed.read().is_ok_and(|approval| approval.standing_set));
+    }
+    let Verdict::Granted(ApprovalBasis::Steward { name, .. }) = context.verdict(job, &consent)
+    else {
+        return Ok(format!(
+            "the standing set of {dataset} changes once all required stewards have chosen that"
+        ));
+    };
+    let agencies = standing::agencies_of(job.spec());
+    let event =
+        Event::StandingSet { dataset: dataset.clone(), agencies: agencies.clone(), by: name };
+    context.record(&event, Change::StandingSet { dataset, agencies: &agencies }).await?;
+    Ok(format!(
+        "jobs on {dataset} are now approved automatically only with {}",
+        standing::list(&agencies)
+    ))
 }
 
 /// Calls `refuse_as` with the current operating system user as the actor, and without a message to the requester.
@@ -250,7 +288,7 @@ pub(crate) async fn refuse_as(
     }
     Ok(match (revoke, request_kind) {
         (false, _) if has_message => {
-            "denied; the message goes to the requester through the aggregator"
+            "denied; the node sends the message to the requester through the aggregator as soon as it is connected"
         }
         (true, _) if has_message => {
             "revoked; running jobs stop at this node before they spend more budget, and the message goes to the \
@@ -262,7 +300,7 @@ pub(crate) async fn refuse_as(
         }
         (true, _) => {
             "revoked; the work stops at this node before it spends more budget. An accepted training job waits: \
-             `study approve` resumes it, and `study deny` ends it and frees its reserved budget"
+             a new approval resumes it, and a denial ends it and frees its reserved budget"
         }
     })
 }
@@ -309,7 +347,7 @@ pub(crate) async fn withdraw_approval(
     } else {
         "the request is suspended before it spends more budget, until a steward approves it again"
     };
-    Ok(format!("the approval by {steward} is revoked; {consequence}"))
+    Ok(format!("the approval by {steward} is withdrawn; {consequence}"))
 }
 
 /// Applies the refusal of a study or project to each of its running jobs, so that it has effect even if a new approval

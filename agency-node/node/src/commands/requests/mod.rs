@@ -77,8 +77,8 @@ pub enum Requests {
     /// approved job. An invalid approval is not stored.
     ///
     /// Approving a study authorises every job of the study that stays within the study's limits, including jobs that
-    /// train an earlier job's model further, and their evaluations. By default the approval ends after 30 days or when
-    /// the data are refreshed; --whole-study covers the whole study. Jobs with a custom network are covered only with
+    /// train an earlier job's model further, and their evaluations. The approval covers refreshed data, and by default
+    /// ends after 30 days; --whole-study covers the whole study. Jobs with a custom network are covered only with
     /// --own-networks.
     ///
     /// Approving a project makes this agency join the project with the dataset that the request names, but does not
@@ -106,13 +106,15 @@ pub enum Requests {
         /// How long the approval is valid, such as 12h or 30d.
         #[arg(long, value_name = "SPAN", default_value = "30d", value_parser = parse_duration)]
         expires: Duration,
-        /// Approve only if the dataset still has this version, as printed by `study show`.
+        /// Approve only this version of the dataset, as printed by `study show`. The approval then ends if a single record
+        /// changes, which the other parties see.
         #[arg(long, value_name = "VERSION")]
         dataset_version: Option<String>,
-        /// For a study: also cover later versions of the dataset, for tables that grow.
-        #[arg(long, conflicts_with = "dataset_version")]
-        any_version: bool,
-        /// For a study: approve it until its last day, including refreshed data, so that it needs no further approval.
+        /// For a job: also make its agencies the dataset's standing set, the only one with which jobs are approved
+        /// automatically. Use it after an agency has joined or left.
+        #[arg(long)]
+        standing_set: bool,
+        /// For a study: approve it until its last day, so that it needs no further approval.
         /// The policy's `max_study_days` may set an earlier end.
         #[arg(long, conflicts_with_all = ["dataset_version", "expires"])]
         whole_study: bool,
@@ -204,7 +206,7 @@ impl Requests {
                 passphrase,
                 expires,
                 dataset_version,
-                any_version,
+                standing_set,
                 whole_study,
                 own_networks,
                 wait,
@@ -213,7 +215,7 @@ impl Requests {
                 let key = StewardKey::load(&key, passphrase.as_deref().map(String::as_str))?;
                 let terms = ApprovalTerms {
                     expires,
-                    any_version,
+                    standing_set,
                     own_networks,
                     expected_version: dataset_version.as_deref(),
                 };
@@ -327,12 +329,28 @@ pub(crate) struct RequestStatus {
     /// A one-line description of a query, because a query's name does not tell what it computes. `None` for other
     /// requests.
     pub(crate) asks: Option<String>,
+    /// The requester's name at the aggregator, if it is known.
+    #[serde(skip)]
+    pub(crate) requester: Option<String>,
+    /// Whether the request's latest refusal has revoked an approval, and so was no denial.
+    #[serde(skip)]
+    pub(crate) is_revoked: bool,
 }
 
 impl RequestStatus {
     /// Returns the job's identifier or the study's title.
     pub(crate) fn label(&self) -> &str {
         self.identifier.as_deref().unwrap_or(&self.name)
+    }
+
+    /// Returns the state in words for people.
+    pub(crate) fn describe_state(&self) -> &'static str {
+        match self.state {
+            "waits" => "awaiting decision",
+            "over" => "ended",
+            "denied" if self.is_revoked => "revoked",
+            other => other,
+        }
     }
 
     /// Whether the request awaits a data steward's decision.
@@ -355,7 +373,21 @@ pub(crate) fn request_status(context: &CommandContext, request: &RequestRow) -> 
         spec.filter(|spec| spec.query.is_some()).map(|spec| spec.legacy_purpose().into_owned());
     let (hash, first_seen) = (request.job.clone(), request.first_seen.clone());
     let identifier = parsed.as_ref().ok().map(|job| job.manifest().identifier().to_owned());
-    RequestStatus { kind: "job", hash, name, identifier, dataset, first_seen, state, why, asks }
+    let requester = context.requesters.get(&hash).map(|requester| requester.member.clone());
+    let is_revoked = context.consent.is_revoked(&hash);
+    RequestStatus {
+        kind: "job",
+        hash,
+        name,
+        identifier,
+        dataset,
+        first_seen,
+        state,
+        why,
+        asks,
+        requester,
+        is_revoked,
+    }
 }
 
 /// Returns a job's status word and explanation.

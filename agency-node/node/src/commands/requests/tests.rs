@@ -131,7 +131,7 @@ async fn nothing_is_approved_that_uses_a_withdrawn_dataset() {
     let study = studies::find(&after, &study).await.unwrap().unwrap();
     let terms = ApprovalTerms {
         expires: days(30),
-        any_version: true,
+        standing_set: false,
         own_networks: false,
         expected_version: None,
     };

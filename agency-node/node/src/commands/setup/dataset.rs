@@ -106,7 +106,11 @@ impl Steps {
             );
         }
         let described_person = own.person.as_deref().or(target.person.as_deref());
-        let choice = self.choose_unit(dir, table, described_person, &mut agreement).await?;
+        let mut columns = target.clone();
+        // A column that the agency's own card hides may be the one that identifies a person.
+        columns.columns.extend(own.columns.clone());
+        let choice =
+            self.choose_unit(dir, table, described_person, &columns, &mut agreement).await?;
         if self.terminal.is_none() && table.registered.is_none() {
             // The codebook comes from the central team, so it must not choose the preset that changes a policy.
             let is_model_node = dir.policy(&dir.config()?).is_ok_and(|policy| policy.fetch_bases);

@@ -64,7 +64,8 @@ pub(super) struct Answers {
     /// left out, it is the `person` of the codebook or the card.
     #[arg(long, value_name = "COLUMN")]
     pub(super) person: Option<String>,
-    /// No person has several rows, so the budget protects single records.
+    /// No person has several rows, so the budget protects single records. Without a terminal, this option or --person is
+    /// required, unless the codebook or the card names the person or describes every column of the table.
     #[arg(long)]
     pub(super) no_person: bool,
     /// Confirm that the records' identifier never changes and is not a row number. It is the person column, the `key` of the
@@ -89,7 +90,8 @@ pub(super) struct Answers {
     /// pictures, the set-up proposes more.
     #[arg(long, value_name = "EPSILON")]
     pub(super) epsilon_limit: Option<f64>,
-    /// Charge the new dataset to the budget of the dataset NAME, because both may be about the same people.
+    /// Charge the new dataset to the budget of the dataset NAME, because both may be about the same people. Without a
+    /// terminal, a further dataset needs this option or --new-records.
     #[arg(long, value_name = "NAME")]
     pub(super) shares_budget_with: Option<String>,
     /// State that none of the dataset's people and records is in another dataset of this node, so that it may have its

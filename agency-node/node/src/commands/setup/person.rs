@@ -1,12 +1,14 @@
 //! The step of `tributary node setup` that asks whether a person can have several rows, which decides the privacy unit.
 
 use anyhow::{Context, bail, ensure};
+use tributary_catalogue::Codebook;
 use tributary_data::source::column_key;
 use tributary_messages::{note, say};
 
 use super::Steps;
 use super::table::ChosenTable;
 use crate::budget_ledger::ProtectedUnit;
+use crate::commands::dataset::add::statements;
 use crate::commands::dataset::fit::Agreement;
 use crate::commands::dataset::{format_detection, unit};
 use crate::commands::support::terminal::Terminal;
@@ -23,13 +25,15 @@ pub(super) struct UnitChoice {
 }
 
 impl Steps {
-    /// Chooses the privacy unit. `described` is the person column that the codebook or the card names. If the operator
-    /// names another column for it, the `agreement` gains the rule that renames that column.
+    /// Chooses the privacy unit. `described` is the person column that the codebook or the card names, and `columns` are
+    /// the columns that it describes. If the operator names another column for the person, the `agreement` gains the
+    /// rule that renames that column.
     pub(super) async fn choose_unit(
         &self,
         dir: &DataDir,
         table: &ChosenTable,
         described: Option<&str>,
+        columns: &Codebook,
         agreement: &mut Agreement,
     ) -> anyhow::Result<UnitChoice> {
         let (name, answers) = (&table.name, &self.answers);
@@ -71,10 +75,7 @@ impl Steps {
                 ),
                 (None, None) if lacks_column => return Ok(current),
                 (None, None) => {
-                    println!(
-                        "note: the budget of {name} protects single rows. If a person can have several rows, run \
-                         `tributary node dataset unit {name} person --person COLUMN` before the first job"
-                    );
+                    statements::require_person(&table.records(&agreement.edits)?, columns)?;
                     None
                 }
             },
@@ -85,7 +86,9 @@ impl Steps {
             } else {
                 current.unit
             };
-            return Ok(UnitChoice { unit, person: None, is_new: unit != current.unit });
+            // Stating the unit again answers the question that `doctor` asks about a dataset of an earlier release.
+            let is_asked = dir.storage_unchecked().await?.unasked_units().await?.contains(name);
+            return Ok(UnitChoice { unit, person: None, is_new: unit != current.unit || is_asked });
         };
         // All agencies must call the column by the same name.
         let records = table.records(&agreement.edits)?;
@@ -128,7 +131,7 @@ fn ask(
     check: impl Fn(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<Option<String>> {
     say!(
-        "\nThe privacy budget protects either each row or all rows of a person. The first job makes this choice final."
+        "\nThe privacy budget protects either each row or all rows of a person. Jobs that protect rows can reveal a person who has many."
     );
     let question =
         "Can a person have several rows? Type the column that identifies a person, or no";

@@ -179,8 +179,11 @@ impl Steps {
         let datasets = dir.storage_unchecked().await?.datasets().await?;
         let is_further = table.registered.is_none() && !datasets.is_empty();
         let is_answered = self.answers.new_records || self.answers.shares_budget_with.is_some();
-        let Some(terminal) = self.terminal.filter(|_| is_further && !is_answered) else {
+        if !is_further || is_answered {
             return Ok(false);
+        }
+        let Some(terminal) = self.terminal else {
+            return add::statements::require_sharing(&table.name, &datasets).map(|()| false);
         };
         let names = Vec::from_iter(datasets.iter().map(|row| row.name.as_str()));
         let question = format!(
@@ -254,7 +257,7 @@ impl Steps {
         let (kind, mapping) = format_detection::owner_settings(&table.source);
         let mapping = edits.add_to(mapping)?;
         let mut add_args = AddArgs::new(dir, &table.name, table.path.clone(), epsilon_limit);
-        (add_args.declared_records, add_args.unit) = (self.answers.declared_records, unit);
+        (add_args.declared_records, add_args.unit) = (self.answers.declared_records, Some(unit));
         add_args.format = Some(kind.to_owned());
         add_args.shares_budget_with.clone_from(&self.answers.shares_budget_with);
         add_args.new_records = self.answers.new_records;

@@ -177,7 +177,7 @@ mod tests {
         let expires = Duration::days(30);
         let terms = ApprovalTerms {
             expires,
-            any_version: false,
+            standing_set: false,
             own_networks: false,
             expected_version: None,
         };

@@ -21,12 +21,11 @@ use super::names::{identifies_job, is_identifier};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::DataDirArg;
 use crate::config::Config;
-use crate::consent::VersionError;
 use crate::consent::brief::{BriefInputs, JobBrief};
-use crate::consent::columns::with_derived_columns;
 use crate::consent::lapse::Lapse;
 use crate::consent::studies::read_card;
 use crate::consent::{Consent, Decision, JobCase, RequestRow, Requester, Verdict, judge_job};
+use crate::consent::{VersionError, standing};
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Records, SelectedRecords};
 use crate::datasets::version::VersionTracker;
@@ -224,6 +223,7 @@ impl CommandContext {
             epsilon: plan.epsilon().map_or(Some(f64::INFINITY), |e| e.map(|e| e.epsilon)),
             rounds: plan.rounds_to_permit(),
             colluders: plan.thresholds.corrupt,
+            needs_all_agencies: standing::needs_all_agencies(job),
             study: self.ledger.study_of(&hash, spec),
             is_admitted: self.ledger.has_reservation(&spec.dataset, &hash),
             predecessor: job.manifest().start.as_ref().map(|start| start.job.as_str()),
@@ -258,10 +258,7 @@ impl CommandContext {
             version: self.version(dataset),
             rows,
             now: self.now.time(),
-            card: with_derived_columns(
-                read_card(&self.cards, dataset),
-                self.consent.derived_columns.get(dataset),
-            ),
+            card: self.consent.effective_card(dataset, read_card(&self.cards, dataset)),
             approvals: self.with_case(job, |case| case.approvals(&self.policy, &self.consent)),
         };
         let requester = self.requesters.get(&job.hash().to_string()).cloned();

@@ -1,6 +1,7 @@
 //! `tributary regress`, `survival`, `table1` and `synthesize`: statistical analyses at the agencies that have a
 //! dataset.
 
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use tributary_analysis_client::{
     AnalysisOutput, AnalysisQuery, LocalQuestion, Options, Outcome, Report, Request,
@@ -22,6 +23,20 @@ use crate::target::TargetArgs;
 /// The id of the `--job` option.
 const JOB: &str = "job";
 
+/// The ids of the options that all analyses share, and that are part of a request.
+const REQUEST_OPTIONS: [&str; 10] = [
+    "epsilon",
+    "condition",
+    "derive",
+    "overlap",
+    "person",
+    "study",
+    "project",
+    "agencies",
+    "without",
+    "periods",
+];
+
 /// The arguments of an analysis whose own options are `R`.
 #[derive(Debug, Args)]
 pub struct RemoteAnalysis<R: Args> {
@@ -34,14 +49,14 @@ pub struct RemoteAnalysis<R: Args> {
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     remote: RemoteArgs,
     /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed when the analysis
-    /// was submitted.
-    #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "derive", "overlap", "person", "plan", "study", "project", "again", "agencies", "without", "periods"], help_heading = AGENCIES_HEADING)]
+    /// was submitted. If you also repeat the request, its options for the output may differ from the earlier ones.
+    #[arg(long, value_name = "JOB", conflicts_with_all = ["plan", "again"], help_heading = AGENCIES_HEADING)]
     job: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     wait: Wait,
 }
 
-/// The arguments specific to one kind of analysis, which are neither needed nor allowed with `--job`.
+/// The arguments specific to one kind of analysis, which are not needed with `--job`.
 #[derive(Debug)]
 struct UnlessJob<R>(Option<R>);
 
@@ -109,22 +124,17 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         }
         ask::check_cards(&prepared_query, &entries, self.options.show_withheld)?;
         let wait = QueryWait::start(&self.target, self.wait);
-        let QueryOutcome { answer: verified_answer, is_stored, eligible, omitted } =
-            ask::run_query(&mut client, &wait, &request, prepared_query, self.remote.again).await?;
+        let reuse = self.remote.reuse(self.job.as_deref());
+        let QueryOutcome { answer: verified_answer, doubt, eligible, omitted } =
+            ask::run_query(&mut client, &wait, &request, prepared_query, reuse, "").await?;
         let mut schema = schema_of(&eligible);
         schema.agencies.retain(|(name, _)| verified_answer.spec().agencies.contains(name));
-        let suffix = if is_stored {
-            format!(
-                "{}: reused the stored sums from {}, at no further cost. --again reruns the analysis.",
-                verified_answer.job,
-                verified_answer.day()
-            )
-        } else {
-            format!("{}.", verified_answer.job)
-        };
-        finish(&verified_answer, Some(omitted), &suffix, &entries, |outcome| {
+        let suffix = format!("{}, {}.", verified_answer.job, verified_answer.day());
+        let mut output = finish(&verified_answer, Some(omitted), &suffix, &entries, |outcome| {
             question.request.finish(&schema, outcome)
-        })
+        })?;
+        output.report.doubts.extend(doubt);
+        Ok(output)
     }
 
     async fn fetch_earlier_result(&self, job: &str) -> anyhow::Result<AnalysisOutput> {
@@ -170,7 +180,7 @@ pub(super) fn finish(
         let warnings = outcome.row_account.iter().flat_map(|account| account.warnings());
         warnings.for_each(|warning| warning!("analysis_result", "{warning}").emit());
         anyhow::anyhow!(
-            "{error:#}\nThe sums are stored as job {job}, so repeating the request uses no further privacy budget"
+            "{error:#}\nThe sums are stored as job {job}, which --job {job} reads again at no cost"
         )
     })?;
     let report =
@@ -210,7 +220,6 @@ impl<R: Args> Args for UnlessJob<R> {
             if !is_analysis_argument(argument.get_id()) {
                 return argument;
             }
-            let argument = argument.conflicts_with(JOB);
             if argument.is_required_set() || argument.is_positional() {
                 argument.required(false).required_unless_present(JOB)
             } else {
@@ -226,7 +235,14 @@ impl<R: Args> Args for UnlessJob<R> {
 
 impl<R: Args> FromArgMatches for UnlessJob<R> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        (!matches.contains_id(JOB)).then(|| R::from_arg_matches(matches)).transpose().map(Self)
+        let own = R::augment_args(Command::new("own"));
+        let is_typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let mut ids =
+            own.get_arguments().map(|argument| argument.get_id().as_str()).chain(REQUEST_OPTIONS);
+        (!matches.contains_id(JOB) || ids.any(is_typed))
+            .then(|| R::from_arg_matches(matches))
+            .transpose()
+            .map(Self)
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

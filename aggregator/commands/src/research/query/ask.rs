@@ -35,8 +35,8 @@ const EXIT_INTERRUPTED: i32 = 130;
 /// A query's answer and its origin.
 pub(super) struct QueryOutcome {
     pub(super) answer: VerifiedAnswer,
-    /// Whether the answer was reused from an earlier query.
-    pub(super) is_stored: bool,
+    /// The doubt about an answer that an earlier job has stored, unless the user has named that job.
+    pub(super) doubt: Option<String>,
     /// The agencies whose cards shaped the query.
     pub(super) eligible: Vec<String>,
     /// The agencies that were not asked, with the reasons.
@@ -81,20 +81,20 @@ struct QueryRun<'a> {
     backend: Backend<'a>,
     wait: &'a QueryWait,
     request: &'a QueryRequest<'a>,
-    reuse: Reuse,
+    reuse: Reuse<'a>,
 }
 
-/// Runs a query, or reuses the answer of an identical one unless `again` is set. If an agency refuses or disconnects,
-/// the query is resubmitted without the agency that is the cause; no budget has been charged at that point.
+/// Runs a query, or finds an identical one if `reuse` allows that. If an agency refuses or disconnects, the query is
+/// resubmitted without the agency that is the cause; no budget has been charged at that point. `sql` is empty for an analysis.
 pub(super) async fn run_query(
     client: &mut Client,
     wait: &QueryWait,
     request: &QueryRequest<'_>,
     mut prepared: PreparedQuery,
-    again: bool,
+    reuse: Reuse<'_>,
+    sql: &str,
 ) -> anyhow::Result<QueryOutcome> {
-    let reuse = if again { Reuse::Never } else { Reuse::Allowed };
-    let backend = Backend { has_named_project: true, ..Backend::new(client) };
+    let backend = Backend { has_named_project: true, sql, ..Backend::new(client) };
     let mut run = QueryRun { backend, wait, request, reuse };
     let refusal = match run.ask_group(&mut prepared).await? {
         GroupOutcome::Answered(outcome) => return Ok(*outcome),
@@ -131,11 +131,13 @@ impl QueryRun<'_> {
             let Some((agencies, why)) = outcome.blocking_agencies() else {
                 let answer = interruptible(&id, wait, fetch_answer(client, &id)).await?;
                 if is_same_query(answer.spec(), &spec, is_reused_job) {
-                    let is_stored = source == JobSource::Stored;
+                    let is_unasked = source == JobSource::Stored && self.reuse == Reuse::Allowed;
+                    let doubt = is_unasked.then(|| driver::doubt_stored(&id, &answer.day()));
                     let omitted = prepared.omissions(&spec.agencies);
-                    let outcome = QueryOutcome { answer, is_stored, eligible, omitted };
+                    let outcome = QueryOutcome { answer, doubt, eligible, omitted };
                     return Ok(GroupOutcome::Answered(Box::new(outcome)));
                 }
+                ensure!(self.reuse != Reuse::Job(&id), "job {id} does not answer this request");
                 ensure!(
                     is_reused_job,
                     "{id} differs from the query that was submitted. The aggregator may be faulty or dishonest, so tell \
@@ -193,11 +195,13 @@ pub(super) struct Backend<'a> {
     printed_notes: BTreeSet<String>,
     /// Whether the default project was reported already.
     has_named_project: bool,
+    /// The text of the query, which the aggregator shows with its job.
+    sql: &'a str,
 }
 
 impl<'a> Backend<'a> {
     pub(super) fn new(client: &'a mut Client) -> Self {
-        Self { client, printed_notes: BTreeSet::new(), has_named_project: false }
+        Self { client, printed_notes: BTreeSet::new(), has_named_project: false, sql: "" }
     }
 }
 
@@ -234,7 +238,7 @@ impl QueryBackend for Backend<'_> {
         report_omitted_agencies(prepared_query, &spec.agencies, &mut self.printed_notes);
         warn_of_few_agencies(spec.agencies.len());
         say!("asking {} agencies", spec.agencies.len());
-        Ok(self.client.submit(&spec.clone().into(), None).await?.0)
+        Ok(self.client.submit_with_sql(&spec.clone().into(), None, self.sql).await?.0)
     }
 
     fn on_default_project(&mut self, project: &ProjectStatus) {

@@ -83,6 +83,7 @@ impl Query {
                 None,
                 &format!("{job}, {}.", verified_answer.day()),
                 &entries,
+                None,
             );
         }
         let noise = self.noise()?;
@@ -107,19 +108,15 @@ impl Query {
             return Ok(());
         }
         ask::check_cards(&prepared_query, &entries, self.options.show_withheld)?;
-        let outcome =
-            ask::run_query(&mut client, &wait, &request, prepared_query, self.remote.again).await?;
-        let QueryOutcome { answer: verified_answer, is_stored, omitted, .. } = outcome;
+        let (reuse, sql) = (self.remote.reuse(None), self.sql.as_deref().unwrap_or_default());
+        let QueryOutcome { answer: verified_answer, doubt, omitted, .. } =
+            ask::run_query(&mut client, &wait, &request, prepared_query, reuse, sql).await?;
         let job = &verified_answer.job;
-        let suffix = if is_stored {
-            let day = verified_answer.day();
-            format!(
-                "{job}: reused the stored answer from {day}, at no further cost. --again reruns the query."
-            )
-        } else {
-            format!("{job}, {:.1} s.", started.elapsed().as_secs_f64())
+        let suffix = match doubt {
+            Some(_) => format!("{job}, {}.", verified_answer.day()),
+            None => format!("{job}, {:.1} s.", started.elapsed().as_secs_f64()),
         };
-        self.show(&verified_answer, Some(omitted), &suffix, &entries)
+        self.show(&verified_answer, Some(omitted), &suffix, &entries, doubt)
     }
 
     fn noise(&self) -> anyhow::Result<Noise> {
@@ -158,12 +155,14 @@ impl Query {
 
     /// Prints an answer and a summary line with the contributing agencies, the cost and `suffix`. `omitted` has the
     /// agencies that were not asked, unless the job was submitted earlier, and `catalogue` has the table's entries.
+    /// `doubt` is that about an answer which may be outdated.
     fn show(
         &self,
         verified_answer: &VerifiedAnswer,
         omitted: Option<Vec<OmittedAgency>>,
         suffix: &str,
         catalogue: &[Entry],
+        doubt: Option<String>,
     ) -> anyhow::Result<()> {
         let AnswerContent::Table(answer) = &verified_answer.content else {
             let format = match self.options.output.0 {
@@ -178,10 +177,9 @@ impl Query {
             .deliver(self.options.show_withheld)?
             .print(format, None);
         };
-        let (doubts, way_out) = (
-            verified_answer.doubt_answer(answer, catalogue),
-            describe_way_out(Some(&verified_answer.job)),
-        );
+        let mut doubts = verified_answer.doubt_answer(answer, catalogue);
+        doubts.extend(doubt.clone());
+        let way_out = describe_way_out(Some(&verified_answer.job));
         let delivery = withheld::decide(&doubts, self.options.show_withheld, &way_out)?;
         let answer = &mark_answer(answer, delivery);
         let is_new = omitted.is_some();
@@ -202,6 +200,7 @@ impl Query {
             .emit(),
         }
         let mut warnings = verified_answer.warnings(catalogue);
+        warnings.extend(doubt);
         warnings.extend((delivery == Delivery::Marked).then(|| withheld::MARK.to_owned()));
         warn(&warnings);
         note!("coverage", "{}", coverage.describe()).emit();

@@ -17,8 +17,7 @@ pub enum Question {
     /// Run an SQL query over a dataset at several agencies.
     ///
     /// Each agency aggregates its own rows. Only the sum over all agencies is unmasked, with noise that limits what it
-    /// reveals about any row. Each estimate has a 95 % confidence interval. Repeating an earlier query costs no privacy
-    /// budget.
+    /// reveals about any row. Each estimate has a 95 % confidence interval.
     #[command(after_help = EXAMPLES)]
     Query(Query),
     /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.

@@ -20,6 +20,7 @@ use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::models::{lineage, published_sums};
 use crate::studies;
+use crate::view::View;
 
 /// Limits concurrent computations of fairness results. They are CPU-intensive, and must not starve running rounds.
 static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
@@ -55,8 +56,7 @@ async fn clip_factor(store: &Store, id: &str, plan: &Plan) -> Result<Option<f64>
     Ok(state.clip_factor)
 }
 
-/// Loads the fairness results if `member` may see them. If the job belongs to a study, the job's results and model are
-/// hidden from researchers other than the job's submitter and the study's requester. Returns `None` for hidden results,
+/// Loads the fairness results if `member` may see them. Returns `None` for hidden results,
 /// and while an unfinished job has not run its fairness evaluation yet.
 ///
 /// # Errors
@@ -72,11 +72,8 @@ pub async fn results_visible_to(
     if job.archive.is_some() || !job.spec().is_ok_and(|spec| spec.fairness.is_some()) {
         return Ok(None);
     }
-    if let Some(member) = member {
-        match studies::check_results(store, job, member).await {
-            Err(OperationError::Denied(..)) => return Ok(None),
-            other => other?,
-        }
+    if !studies::may_have_results(&View::for_caller(store, member), job).await? {
+        return Ok(None);
     }
     let results = if job.manifest.is_some() {
         // The semaphore is never closed, so this cannot fail.

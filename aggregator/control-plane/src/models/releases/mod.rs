@@ -52,9 +52,9 @@ pub async fn list(
             continue;
         }
         let mut release = entry.release;
-        if let Some(member) = member {
+        if member.is_some() {
             let may_see_results = match view.job(&release.job).await? {
-                Some(job) => studies::check_results(store, &job, member).await.is_ok(),
+                Some(job) => studies::may_have_results(view, &job).await?,
                 None => false,
             };
             if !may_see_results {
@@ -79,7 +79,7 @@ pub async fn resolve_job(view: &View, name: &str) -> Result<StoredJob, Operation
     job_names::find_by_id(view, &release.job).await
 }
 
-/// Makes a release the current version of its name, and returns all versions. Later models of that name are candidates.
+/// Makes a release the current version of its name, and returns all versions.
 ///
 /// Repeating a promotion records it again, so that it also outranks any that a restore has lost.
 ///
@@ -106,7 +106,7 @@ pub async fn promote(
         let text = format!(
             "only a finished model that is not recalled can be promoted: {} is {}",
             release.address(),
-            if release.finished { release.describe_state() } else { "unfinished".to_owned() }
+            release.describe_state()
         );
         return Err(match release.recall {
             Some(_) => OperationError::Denied(ErrorCode::ModelRecalled, text),

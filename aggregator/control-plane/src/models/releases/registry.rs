@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tributary_model_files::provenance::sha256;
 use tributary_model_files::release_list::{
-    Candidacy, Outputs, Promotion, Release, ReleaseList, find_current, mark_superseded,
+    Outputs, Promotion, Release, ReleaseList, find_current, is_first_version, mark_superseded,
 };
 use tributary_store::{Store, StoreError};
 
@@ -129,7 +129,7 @@ impl Registry {
         release.version = latest.map_or(1, |latest| latest.version + 1);
         // A clock that was set back must not reorder the versions.
         release.listed_at = release.listed_at.max(latest.map_or(0, |latest| latest.listed_at));
-        release.candidate = release.finished && Candidacy::find(release, self.releases()).is_some();
+        release.candidate = release.finished && !is_first_version(self.releases(), &release.name);
         self.entries.push(entry);
     }
 

@@ -6,7 +6,7 @@ use tributary_job::spec::{LabelValues, TargetSpec};
 use tributary_messages::{Diagnostic, note, warning};
 use tributary_model_files::columns::output_names;
 use tributary_model_files::provenance::sha256;
-use tributary_model_files::release_list::{Candidacy, Outputs, Release};
+use tributary_model_files::release_list::{Outputs, Release, is_first_version};
 
 /// Maximum number of columns that a promotion or a recall names for each kind of change.
 pub const MAX_NAMED_COLUMNS: usize = 20;
@@ -14,13 +14,13 @@ pub const MAX_NAMED_COLUMNS: usize = 20;
 /// The same for a submission, whose notes have a limited length.
 const MAX_FORECAST_COLUMNS: usize = 5;
 
-/// Says whether a job's model would become current, and which output columns of the current version it does not keep. Says
+/// Says that a job's model would be a candidate, and which output columns of the current version it does not keep. Says
 /// nothing if the job trains no model, or the first one of its name.
 pub fn forecast(spec: &JobSpec, releases: &[Release]) -> Vec<Diagnostic> {
-    if spec.is_query() || spec.only_evaluates() {
+    let name = qualify_name(spec.project.as_deref(), &spec.name);
+    if spec.is_query() || spec.only_evaluates() || is_first_version(releases, &name) {
         return Vec::new();
     }
-    let name = qualify_name(spec.project.as_deref(), &spec.name);
     let next = Release {
         name: name.clone(),
         target: Some(hash_target(spec)),
@@ -28,16 +28,9 @@ pub fn forecast(spec: &JobSpec, releases: &[Release]) -> Vec<Diagnostic> {
         ..Release::default()
     };
     let current = releases.iter().find(|release| release.name == name && release.is_current());
-    let Some(reason) = Candidacy::find(&next, releases) else {
-        return Vec::from_iter(current.map(Release::address).map(|current| warning!(
-            "model_becomes_current",
-            "the model will replace {current} as {name}@current at the agencies. For a trial, choose another `name`, or ask an \
-             operator to run `tributary model promote {current}` first"
-        )));
-    };
     let mut said = vec![note!(
         "model_is_candidate",
-        "the model will be a candidate, and {name}@current will not change, because {reason}"
+        "the model will be a candidate: {name}@current changes only if an operator promotes it"
     )];
     if let Some(current) = current {
         for change in next.find_changes(current) {
@@ -158,8 +151,8 @@ mod tests {
     }
 
     #[test]
-    fn only_a_model_that_keeps_every_column_becomes_current() {
-        const KEPT: &str = "will replace toy@1";
+    fn the_submitter_of_a_candidate_learns_which_columns_it_does_not_keep() {
+        const KEPT: &str = "will be a candidate";
         const MEANING: &str = "change their meaning";
         let back = LabelSpec::binary("back", "yes", "no");
         let both = several(&[("back", "yes"), ("died", "yes")]);
@@ -184,13 +177,13 @@ mod tests {
         ] {
             let said = tell(&job(first.clone()), &job(second));
             assert!(said.contains(expected), "{expected}: {said}");
-            assert_eq!(said.contains("model_is_candidate"), expected != KEPT, "{said}");
+            assert_eq!(said.contains("other_outputs"), expected != KEPT, "{said}");
             assert_eq!(said.contains(MEANING), expected == MEANING, "{said}");
         }
         let (offered, mut unoffered) = (job(both.clone()), job(both));
         unoffered.data.unoffered_targets = vec!["died".to_owned()];
         assert!(tell(&offered, &unoffered).contains("become empty: died"));
-        assert!(tell(&unoffered, &offered).contains(KEPT));
+        assert!(!tell(&unoffered, &offered).contains("other_outputs"));
     }
 
     #[test]
@@ -200,7 +193,7 @@ mod tests {
         persons.data.person_column = Some("patient".to_owned());
         assert!(tell(&records, &persons).contains("move: probability"));
         assert!(tell(&persons, &records).contains("disappear: patient"));
-        assert!(tell(&persons, &persons).contains("will replace"));
+        assert!(!tell(&persons, &persons).contains("other_outputs"));
     }
 
     #[test]

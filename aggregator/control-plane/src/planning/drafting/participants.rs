@@ -112,8 +112,7 @@ pub(super) fn participants<'a>(
     let available: Vec<Available<'_>> = members.iter().map(|(entry, _)| (*entry).into()).collect();
     if has_shortage(&available) {
         return Err(format!(
-            "too few agencies describe the column {:?} and would accept the job: {}",
-            [needed, optional].concat().join(", "),
+            "too few agencies can take part in the job: {}",
             describe_shortage(&request.dataset, &available, &omitted)
         ));
     }

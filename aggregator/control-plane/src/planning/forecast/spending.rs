@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tributary_coordinator::Progress;
 use tributary_dp::GaussianLimit;
+use tributary_dp::account::{AccountTerms, Spent, UNPRICED};
 use tributary_job::JobSpec;
 use tributary_job::period::{self, Period};
+use tributary_sql::DELTA;
 use tributary_store::{JobState, StoreError};
 use tributary_value::calendar::format_utc_date;
 
@@ -58,6 +60,22 @@ impl Spending {
         Ok(Self::from_jobs(&jobs, wanted, |spec| {
             spec.project.as_deref() == Some(name) && spec.dataset == dataset
         }))
+    }
+
+    /// Describes how much of an epsilon `limit` is used at the agency where most is, and what is left for one more job.
+    pub fn describe(&self, limit: f64) -> String {
+        let used = self.0.values().map(|(_, estimate)| *estimate).fold(0.0, f64::max);
+        let (terms, whole) = (AccountTerms::new(limit, DELTA), GaussianLimit::new(limit, DELTA));
+        let Some((terms, whole)) = terms.zip(whole).filter(|_| used > 0.0) else {
+            return format!("nothing of epsilon {limit} is spent");
+        };
+        let epsilon = |gaussian: f64| terms.epsilon_at(&Spent { rdp: UNPRICED, gaussian });
+        format!(
+            "about epsilon {:.2} of {limit} is spent or reserved, which leaves about epsilon {:.2} for one more job, \
+             because epsilons combine to less than their sum",
+            epsilon(used),
+            epsilon((whole.mu_squared - used).max(0.0))
+        )
     }
 
     /// The lower bound and the estimate at one agency.

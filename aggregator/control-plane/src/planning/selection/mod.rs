@@ -5,6 +5,7 @@
 
 mod group;
 mod shortage;
+pub mod standing;
 #[cfg(test)]
 mod tests;
 

@@ -13,10 +13,11 @@ use tributary_control_plane::projects;
 use tributary_drafting::{FAMILIES, JobOptions, TuningOptions};
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 use tributary_messages::Diagnostic;
+use tributary_settings::validation::check_name;
 
-use super::{JobText, attribute_to_field, find_study, non_blank};
+use super::{JobText, find_study, non_blank};
 use crate::content::query_form::parse_choice;
-use crate::request::error::{FieldError, PortalError};
+use crate::request::error::{FieldError, PortalError, attribute_to_field};
 use crate::request::visitor::Visitor;
 
 /// The training form as the browser sent it to the portal, as pairs of field name and value. A group of checkboxes has
@@ -127,7 +128,7 @@ impl Choices {
         let written = drafting::write(&request, &scope, &mut |_| None);
         let (toml, notes) = written.map_err(|error| FieldError::new("job", error.text))?;
         let job = JobText {
-            toml: self.with_purpose(toml)?,
+            toml: self.with_purpose(self.with_name(toml)?)?,
             project: project.map_or(NO_PROJECT, |project| project.name()).to_owned(),
             study: study.map(|status| status.hash).unwrap_or_default(),
         };
@@ -218,6 +219,14 @@ impl Choices {
             return Err(FieldError::new("columns", "tick at least one column besides the target"));
         }
         Ok(columns)
+    }
+
+    /// Replaces the draft's name with the form's `name` field unless that is blank.
+    fn with_name(&self, draft: String) -> Result<String, FieldError> {
+        let Some(name) = non_blank(self.value("name")) else { return Ok(draft) };
+        check_name("name", name).map_err(|error| FieldError::new("name", error.to_string()))?;
+        tributary_settings::edit::set(&draft, &["name"], Some(name.into()))
+            .map_err(|error| FieldError::new("name", error.problem))
     }
 
     /// Replaces the draft's description with the form's `purpose` field unless that is blank, and keeps the draft's

@@ -18,7 +18,7 @@ use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::note;
 use tributary_store::JobState;
 
-use crate::request::error::{FieldError, PortalError};
+use crate::request::error::{FieldError, PortalError, attribute_to_field};
 use crate::request::visitor::Visitor;
 
 /// Lets only one submission run at a time, so that a form that is submitted twice queues only one job: the second
@@ -161,17 +161,4 @@ async fn find_open_duplicate(
 /// A field's text, unless it is blank.
 fn non_blank(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
-}
-
-/// Returns a mapper that attributes an error to a form field, unless it is a store error.
-fn attribute_to_field(field: &'static str) -> impl Fn(OperationError) -> PortalError {
-    move |error| match error {
-        OperationError::Store(_) => error.into(),
-        OperationError::InvalidField { field: invalid_field, problem, .. }
-            if invalid_field == field =>
-        {
-            FieldError::new(field, problem).into()
-        }
-        other => FieldError::new(field, other.to_string()).into(),
-    }
 }

@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::Redirect;
 use maud::{Markup, html};
 use tributary_control_plane::api::caller::required_owner;
+use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{cancellation, job_names};
 use tributary_render::forms;
 use tributary_store::{Job, JobState};
@@ -32,14 +33,16 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
     let job = job_names::find_by_id(&visitor.view(), &id).await?;
     if !may_cancel(&visitor, &job) {
         let text = format!(
-            "Job {id} was submitted by {} and is {}. Only a waiting or running job can be cancelled, by its \
+            "Job {id} was submitted by {}, and its status is: {}. Only a waiting or running job can be cancelled, by its \
              submitter or an operator.",
-            job.submitter, job.state
+            job.submitter,
+            JobStatus::from_job(&job).state_word()
         );
         return Err(ErrorPage::new(StatusCode::CONFLICT, "This job cannot be cancelled", &text));
     }
     let main = html! {
-        p { "The job ends at once and cannot be resumed. The privacy budget that it has already spent is not refunded." }
+        p { "The job ends at once. The privacy budget that it has already spent is not refunded." }
+        @if !job.is_known_query() { p { "Any rounds that it has trained are kept, and a new job can continue from them." } }
         p { "To pause a training job instead, hold it on its page." }
         (forms::post(&format!("/jobs/{id}/cancel"), token, &Markup::default(), "Cancel the job"))
         p { a href={ "/jobs/" (id) } { "Keep the job" } }

@@ -7,15 +7,18 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::recovery::Recovery;
 use tributary_control_plane::jobs::{job_names, queue};
 use tributary_control_plane::models::fairness;
+use tributary_control_plane::studies;
 use tributary_job::JobSpec;
 use tributary_model_files::card::Fairness;
 use tributary_model_files::release_list::page::{badges, state_line};
 use tributary_render::{Section, folded, message, rounds};
 use tributary_store::JobState;
+use tributary_wire::summary::Cause;
 
 use super::result::{ModelResult, card_warnings};
 use super::{hold, model, progress, waiting};
 use crate::content::job_metrics::JobMetrics;
+use crate::pages::queries::question;
 use crate::pages::{models, training};
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
@@ -53,16 +56,20 @@ pub async fn page(
     let loaded = run_throttled(async move {
         let job = job_names::find_by_id(&view, &id).await?;
         let status = queue::status_of(&view, &job).await?;
-        let metrics = JobMetrics::load(&store, &job_logs, &job).await;
+        let mut metrics = JobMetrics::load(&store, &job_logs, &job).await;
+        let has_results = studies::may_have_results(&view, &job).await?;
+        if !has_results {
+            metrics = metrics.map(JobMetrics::without_results);
+        }
         let fairness_results = fairness::results_visible_to(&store, &job, member.as_ref()).await?;
-        let recovery = Recovery::load(&store, &job).await?;
-        Ok::<_, OperationError>((job, status, metrics, fairness_results, recovery))
+        let recovery = Recovery::load(&store, &job).await?.filter(|_| has_results);
+        Ok::<_, OperationError>((job, status, metrics, fairness_results, recovery, has_results))
     });
-    let (job, status, metrics, fairness_results, recovery) = loaded.await??;
+    let (job, status, metrics, fairness_results, recovery, has_results) = loaded.await??;
     let (spec, is_query) = (job.spec(), job.is_known_query());
     let is_unfinished = matches!(status.state, JobState::Waiting | JobState::Training);
     let awaits_evaluation =
-        is_unfinished && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
+        is_unfinished && has_results && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
     let controls = hold::controls(&visitor, &job, &status);
     let is_trained = status.state == JobState::Done && !is_query;
     let card = if is_trained { model::exportable_card(&visitor, &status.id).await } else { None };
@@ -87,6 +94,9 @@ pub async fn page(
         awaits_evaluation,
     };
     let progress = progress::section(&status, is_query);
+    let awaits_steward = status.summary().waits.iter().any(|wait| wait.cause == Cause::Approval);
+    let reviewed = spec.as_ref().ok().filter(|_| awaits_steward && has_results);
+    let reviews = Vec::from_iter(reviewed.into_iter().flat_map(|spec| studies::note_reviews(spec)));
     // The page's title already names the job.
     let facts = status.section().with_subject(&status.describe_state());
     let main = html! {
@@ -98,7 +108,9 @@ pub async fn page(
             p { "The evaluation is finished. It has measured an existing model, and adds no version." }
         } @else if is_trained {
             p {
-                "Training is finished: " a href={ "/models/" (status.id) } { "see the model's card" } "."
+                "Training is finished"
+                @if has_results { ": " a href={ "/models/" (status.id) } { "see the model's card" } }
+                "."
                 @if let Some(release) = release.as_ref().filter(|release| !release.needs_attention()) {
                     " " (release.address()) " " (badges(release))
                 }
@@ -106,7 +118,7 @@ pub async fn page(
         } @else {
             @if status.state == JobState::Failed { p.problem { "The job has ended: " (message(&status.reason)) } }
             @if let Some(recovery) = &recovery { (kept_work(&status.id, recovery)) }
-            (waiting::section(&status, &controls))
+            (waiting::section(&status, &html! { @for note in &reviews { p { (message(&note.text)) "." } } (controls) }))
             (progress)
         }
         @if !status.lost_objects.is_empty() { p.problem { "Stored data of this job are lost: ask an operator." } }
@@ -114,7 +126,7 @@ pub async fn page(
         (result.section(&visitor))
         @for part in fairness_results.iter().flat_map(Fairness::sections) { (part.for_page()) }
         @if let Ok(spec) = spec {
-            @if spec.is_query() { (Section::new("Query description").paragraphs(spec.describe_query())) }
+            @if spec.is_query() && has_results { (question::section(&visitor, spec, &status)) }
             @if !is_trained { (progress::agencies(&spec.agencies, &status, known)) }
         }
         section {
@@ -129,7 +141,9 @@ pub async fn page(
             }
         }
         p {
-            @if is_query {
+            @if !has_results {
+                "Only " (status.submitter) ", operators and auditors see this job's purpose and results."
+            } @else if is_query {
                 a href={ "/answers/" (status.id) } { "View answer" }
             } @else {
                 a href={ "/models/" (status.id) } { @if is_evaluation { "View evaluation" } @else { "View model" } }

@@ -197,7 +197,7 @@ pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Respons
 /// Returns a job after checking that the visitor may access its results.
 async fn authorise_results(visitor: &Visitor, id: &str) -> Result<StoredJob, ErrorPage> {
     let job = job_names::find_by_id(&visitor.view(), id).await?;
-    studies::check_results(&visitor.portal.store, &job, visitor.require_member()?.0).await?;
+    studies::check_results(&visitor.view(), &job).await?;
     Ok(job)
 }
 

@@ -4,7 +4,9 @@ pub mod promote;
 pub mod recall;
 
 use maud::{Markup, html};
+use tributary_control_plane::jobs::job_names;
 use tributary_control_plane::models::releases;
+use tributary_job::JobSpec;
 use tributary_model_files::release_list::Release;
 use tributary_model_files::release_list::page::{VersionRow, sections};
 use tributary_render::operators::operator_note;
@@ -22,12 +24,24 @@ pub const PATH: &str = "/models";
 /// On a store error.
 pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     let all = load_releases(&visitor, "").await?;
-    let row = |release: &Release| {
-        let cells = vec![html! { div.decisions { (decision_links(&visitor, release, &all)) } }];
-        VersionRow { cells, ..to_row(release) }
-    };
-    let rows: Vec<VersionRow> = all.iter().map(row).collect();
-    let headings: &[&str] = if visitor.may_open(recall::ROUTE) { &["decision"] } else { &[] };
+    let (view, mut rows) = (visitor.view(), Vec::new());
+    let may_decide = visitor.may_open(recall::ROUTE);
+    for release in &all {
+        // A restore may have lost the job of a release that the agencies have returned.
+        let job = job_names::find_by_id(&view, &release.job).await.ok();
+        let spec = job.as_ref().and_then(|job| job.spec().ok());
+        let mut cells = vec![
+            html! { @if let Some(spec) = spec { (describe_target(spec)) } },
+            html! { @if let Some(job) = &job { (job.submitter) } },
+        ];
+        cells.extend(
+            may_decide
+                .then(|| html! { div.decisions { (decision_links(&visitor, release, &all)) } }),
+        );
+        rows.push(VersionRow { cells, ..to_row(release) });
+    }
+    let headings: &[&str] =
+        if may_decide { &["target", "owner", "decision"] } else { &["target", "owner"] };
     let main = html! {
         @if rows.is_empty() {
             p { "No model has been released yet. Every training job that ends adds a version here." }
@@ -75,6 +89,12 @@ pub(super) fn decision_links(visitor: &Visitor, release: &Release, all: &[Releas
         @if let Some(verb) = promotion { (link(verb, "promote")) }
         @if may_recall { (link("Recall", "recall")) }
     }
+}
+
+/// Names what a job's model predicts.
+pub(super) fn describe_target(spec: &JobSpec) -> String {
+    let text = spec.data.text.as_ref().filter(|_| spec.data.is_language_model());
+    text.map_or_else(|| spec.data.label.name(), |text| text.column.clone())
 }
 
 fn to_row(release: &Release) -> VersionRow {

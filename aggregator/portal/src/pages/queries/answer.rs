@@ -10,15 +10,16 @@ use maud::{Markup, html};
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{StoredJob, job_names, queue};
+use tributary_control_plane::planning::selection::MIN_AGENCIES;
 use tributary_control_plane::query::{
     AnswerContent, ProgressMessages, RECONNECT_GRACE, WaitOutcome,
 };
-use tributary_control_plane::unix_now;
+use tributary_control_plane::{studies, unix_now};
 use tributary_messages::withheld::Withheld;
 use tributary_render::message;
 use tributary_store::JobState;
 
-use super::{analysis, rendering, study_hint};
+use super::{analysis, preview, question, rendering, study_hint};
 use crate::content::answers::{LoadedAnswer, load_answer, query_spec};
 use crate::pages::jobs::job::RefreshParams;
 use crate::request::page_content::{self, ErrorPage, PageContent};
@@ -37,6 +38,7 @@ pub async fn page(
     Query(params): Query<RefreshParams>,
 ) -> Result<PageContent, ErrorPage> {
     let job = job_names::find_by_id(&visitor.view(), &id).await?;
+    studies::check_results(&visitor.view(), &job).await?;
     let (spec, status) = (query_spec(&job)?, queue::status_of(&visitor.view(), &job).await?);
     let age = u64::try_from(unix_now().saturating_sub(job.submitted_at)).unwrap_or(0);
     let elapsed = Duration::from_secs(age);
@@ -46,7 +48,11 @@ pub async fn page(
             let entries = catalogue::all(&visitor.view()).await?;
             (render_answer(&visitor, job.clone(), &entries).await?, Some(REPEAT_LABEL))
         }
-        Ok(Some(ended)) => (no_answer_section(ended), Some("Run at the other agencies")),
+        Ok(Some(ended @ WaitOutcome::Refused(_))) => {
+            let has_others = spec.agencies.len() > MIN_AGENCIES;
+            (no_answer_section(ended), has_others.then_some("Run at the other agencies"))
+        }
+        Ok(Some(ended)) => (no_answer_section(ended), Some("Run again at the connected agencies")),
         Ok(None) => {
             let study_suggestion = study_hint::while_waiting(&visitor, spec, &status).await?;
             (html! { (waiting(&status, elapsed)) (study_suggestion) }, None)
@@ -58,10 +64,7 @@ pub async fn page(
     let main = html! {
         (main)
         @if let Some(label) = button { (repeat_button(&visitor, &id, label)) }
-        section {
-            h2 { "Query description" }
-            @for line in spec.describe_query() { p { (line) } }
-        }
+        (question::section(&visitor, spec, &status))
         p { a href={ "/jobs/" (id) } { "View job" } ": " (id) }
     };
     let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
@@ -108,7 +111,7 @@ pub async fn file(
 ///
 /// # Errors
 /// If the evidence fails verification, or on a store error.
-pub async fn render_answer(
+async fn render_answer(
     visitor: &Visitor,
     job: StoredJob,
     entries: &[Entry],
@@ -125,7 +128,7 @@ pub async fn render_answer(
             (withheld.as_ref().map(explain).unwrap_or_default(), Markup::default())
         }
     };
-    let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
+    let cost = cost.map(|cost| format!(" {}", preview::describe_cost(&cost))).unwrap_or_default();
     let (agencies, attempts) = (verified.describe_agencies(None), verified.failed_attempts() + 1);
     Ok(html! {
         section {

@@ -20,6 +20,7 @@ use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_job::period;
 use tributary_render::forms::{self, Field};
 use tributary_render::radio_buttons;
+use tributary_value::calendar::format_utc_date;
 
 use super::{answer, dataset_picker, preview, study_hint};
 use crate::content::query_form::{self, ANY_STUDY, NewQuery, QueryForm, QueryPreview};
@@ -35,7 +36,7 @@ use crate::request::visitor::Visitor;
 /// Maximum length of a query in the form, so that it fits in a URL.
 const MAX_SQL_CHARS: u32 = 4000;
 
-/// Renders the form, followed by the query's privacy cost or, if the same query was run before, by that run's answer.
+/// Renders the form, followed by the query's privacy cost or, if the same query was run before, by a link to that run's answer.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -68,10 +69,12 @@ pub async fn page(
         Ok(QueryPreview::AlreadySubmitted { job, is_done: true }) => {
             let job = job_names::find_by_id(&visitor.view(), &job).await?;
             let repeat_button = answer::repeat_button(&visitor, &job.id, answer::REPEAT_LABEL);
-            let stored_answer = answer::render_answer(&visitor, job, &entries).await?;
             html! {
-                p { "This query was run before: here is the answer, at no further cost." }
-                (stored_answer)
+                p {
+                    "This query was run on " (format_utc_date(job.submitted_at)) ". Agencies do not reveal whether their \
+                    tables have changed since, so " a href={ "/answers/" (job.id) } { "the answer of that day" }
+                    ", which costs nothing, may be outdated."
+                }
                 (repeat_button)
             }
         }
@@ -120,7 +123,8 @@ pub async fn submit(
         let prepared_query =
             query_form::prepare_query(&task_visitor, &task_input, &catalogue::all(&view).await?)
                 .await?;
-        query_form::submit_query(&task_visitor, prepared_query, Reuse::Allowed).await
+        query_form::submit_query(&task_visitor, prepared_query, Reuse::Allowed, &task_input.sql)
+            .await
     });
     match done.await? {
         Ok(job) => Ok(Redirect::to(&format!("/answers/{job}")).into_response()),
@@ -298,7 +302,7 @@ fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Mar
         choices.iter().map(|(hash, label)| (*hash, label.as_str(), *hash == input)).collect();
     let full_hint = hint(
         problem,
-        "Without a study, only agencies whose policies require no approval will answer.",
+        "Without a study, each agency's policy decides whether a data steward must approve the query.",
     );
     mark_invalid(problem, &radio_buttons("study", "Study", &full_hint, &choices))
 }
@@ -345,7 +349,10 @@ fn costs(new_query: &NewQuery, form_values: &QueryForm, csrf_token: &str) -> Mar
         section {
             h2 { "Privacy cost" }
             (preview::costs(new_query))
-            @if let Some(project) = &new_query.spec.project { p { "The query runs in project " (project) ", whose members see the answer." } }
+            @match &new_query.spec.project {
+                Some(project) => p { "The query runs in project " (project) ", whose members see the answer." },
+                None => p { "Only you, operators and auditors see the answer." },
+            }
             (forms::post("/ask", csrf_token, &hidden, &button))
         }
     }

@@ -5,6 +5,7 @@ pub mod answer;
 pub mod ask;
 pub(crate) mod dataset_picker;
 mod preview;
+pub(crate) mod question;
 pub(crate) mod rendering;
 pub mod repeated;
 pub(crate) mod study_hint;

@@ -28,7 +28,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
         }
         section {
             h2 { "Other users' studies" }
-            @if others.is_empty() { p { "There are none." } } @else { (list("Studies of other users", &others)) }
+            @if others.is_empty() { p { "There are none that you may see." } } @else { (list("Studies of other users", &others)) }
         }
     };
     Ok(PageContent::new("Studies", main))

@@ -14,13 +14,13 @@ use tributary_control_plane::view::View;
 use tributary_control_plane::{catalogue, submission, unix_now};
 use tributary_job::Operation;
 use tributary_render::forms::{self, Field};
-use tributary_render::{checkboxes, message, radio_buttons};
+use tributary_render::{checkboxes, radio_buttons};
 use tributary_settings::SettingError;
 use tributary_value::calendar::format_utc_date;
 
 use crate::content::study_form::StudyForm;
 use crate::pages::fields::{
-    agencies_field, dataset_field, field_with_error, hint, mark_invalid, names_field,
+    agencies_field, dataset_field, field_with_error, form_message, hint, mark_invalid, names_field,
 };
 use crate::pages::projects;
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -39,6 +39,27 @@ const RESEARCH: [(&str, &str); 5] = [
     ("ancestry", "Origins and ancestry of populations"),
     ("methods", "Development of general methods, such as algorithms"),
 ];
+
+/// The keys of a study file, with the labels of their fields.
+const LABELS: [(&str, &str); 13] = [
+    ("agencies", "Agencies"),
+    ("columns", "Columns"),
+    ("commercial", "Will the results be used commercially?"),
+    ("dataset", "Dataset"),
+    ("disease", "Disease identifier"),
+    ("epsilon", "Maximum epsilon"),
+    ("ethics", "Approval of an ethics committee"),
+    ("operations", "What the study computes"),
+    ("project", "Project"),
+    ("purpose", "Purpose"),
+    ("research", "Kind of research"),
+    ("title", "Title"),
+    ("until", "End date"),
+];
+
+fn label_of(key: &str) -> &str {
+    LABELS.iter().find(|(known, _)| *known == key).map_or(key, |(_, label)| label)
+}
 
 /// The query parameters that prefill the form.
 #[derive(Debug, Default, Deserialize)]
@@ -79,7 +100,7 @@ pub async fn page(
 /// Submits the study, or shows the form again with all errors.
 ///
 /// # Errors
-/// If the user's study quota is reached, or on a store error.
+/// On a store error.
 pub async fn send(
     visitor: Visitor,
     Form(input): Form<Vec<(String, String)>>,
@@ -112,7 +133,11 @@ pub async fn send(
             let mistake = SettingError { field: "agencies".to_owned(), problem };
             render_page(&view, &draft, &[mistake], token).await
         }
-        Err(error) => Err(error.into()),
+        Err(error @ OperationError::Store(_)) => Err(error.into()),
+        Err(refusal) => {
+            let mistake = SettingError { field: "title".to_owned(), problem: refusal.to_string() };
+            render_page(&view, &draft, &[mistake], token).await
+        }
     }
 }
 
@@ -123,7 +148,15 @@ async fn check_terms(view: &View, file: &str, by: &str) -> Result<(), OperationE
     let entries = catalogue::dataset_entries(view, &study.dataset).await?;
     let Some(terms) = excluded_everywhere(&study, &entries) else { return Ok(()) };
     let problem = format!("the terms of every agency exclude this study: {terms}");
-    Err(OperationError::InvalidField { field: "research", problem, option: None })
+    let otherwise_allowed = |changed: Study| excluded_everywhere(&changed, &entries).is_none();
+    let field = if otherwise_allowed(Study { commercial: false, ..study.clone() }) {
+        "commercial"
+    } else if otherwise_allowed(Study { until: study.asked.on.clone(), ..study }) {
+        "until"
+    } else {
+        "research"
+    };
+    Err(OperationError::InvalidField { field, problem, option: None })
 }
 
 fn confirmation_page(
@@ -132,7 +165,7 @@ fn confirmation_page(
     let main = html! {
         p { "A data steward at each agency decides about the study, once for all jobs that name it." }
         ul {
-            @for note in notes { li { (message(&note.text)) } }
+            @for note in notes { li { (form_message(&note.text)) } }
         }
         p { a href={ "/studies/" (hash.to_string()) } { "View agency decisions" } }
     };
@@ -158,7 +191,7 @@ async fn render_page(
                 p { "Nothing was sent:" }
                 ul {
                     @for SettingError { field, problem } in mistakes {
-                        li { a href={ "#" (field) } { (field) } ": " (message(problem)) }
+                        li { a href={ "#" (field) } { (label_of(field)) } ": " (form_message(problem)) }
                     }
                 }
             }
@@ -211,10 +244,12 @@ fn fields(draft: &StudyForm, entries: &[Entry], mistakes: &[SettingError]) -> Ma
         let own = mistakes.iter().find(|mistake| mistake.field == name);
         own.map(|mistake| mistake.problem.as_str())
     };
-    let line = |name, label, hint, value| {
-        field_with_error(Field { name, label, hint, value }, problem(name), |field| {
-            field.text_input()
-        })
+    let line = |name, hint, value| {
+        field_with_error(
+            Field { name, label: label_of(name), hint, value },
+            problem(name),
+            |field| field.text_input(),
+        )
     };
     let purpose = Field {
         name: "purpose",
@@ -223,7 +258,7 @@ fn fields(draft: &StudyForm, entries: &[Entry], mistakes: &[SettingError]) -> Ma
         value: &draft.purpose,
     };
     html! {
-        (line("title", "Title", "What the study is called, in a few words.", &draft.title))
+        (line("title", "What the study is called, in a few words.", &draft.title))
         (field_with_error(purpose, problem("purpose"), |field| field.text_area(5)))
         input type="hidden" name="dataset" value=(draft.dataset);
         (columns(draft, entries, problem("columns")))
@@ -231,38 +266,38 @@ fn fields(draft: &StudyForm, entries: &[Entry], mistakes: &[SettingError]) -> Ma
         (research(&draft.research, problem("research")))
         (line(
             "disease",
-            "Disease identifier",
             "The identifier in the MONDO disease ontology, such as MONDO:0005148. Only for research on a single disease.",
             &draft.disease
         ))
-        (commercial(&draft.commercial))
+        (commercial(&draft.commercial, problem("commercial")))
         (line(
             "ethics",
-            "Approval of an ethics committee",
             "The approval's number, if any, as in IRB 2026-114. The terms of some datasets require an approval.",
             &draft.ethics
         ))
         (operations(&draft.operations, problem("operations")))
         (line(
             "epsilon",
-            "Maximum epsilon",
             "The total that the study's jobs may spend of the dataset's privacy budget at each agency.",
             &draft.epsilon
         ))
-        (line("until", "End date", "Year, month and day, as in 2027-06-30.", &draft.until))
+        (line("until", "Year, month and day, as in 2027-06-30.", &draft.until))
     }
 }
 
 fn research(input: &str, problem: Option<&str>) -> Markup {
     let choices = RESEARCH.map(|(value, words)| (value, words, value == input));
     let full_hint = hint(problem, "Some datasets may be used for only one kind of research.");
-    mark_invalid(problem, &radio_buttons("research", "Kind of research", &full_hint, &choices))
+    mark_invalid(problem, &radio_buttons("research", label_of("research"), &full_hint, &choices))
 }
 
-fn commercial(input: &str) -> Markup {
+fn commercial(input: &str, problem: Option<&str>) -> Markup {
     let choices = [("no", "No"), ("yes", "Yes")];
     let choices = choices.map(|(value, words)| (value, words, value == input));
-    radio_buttons("commercial", "Will the results be used commercially?", "", &choices)
+    mark_invalid(
+        problem,
+        &radio_buttons("commercial", label_of("commercial"), &hint(problem, ""), &choices),
+    )
 }
 
 fn operations(input: &[String], problem: Option<&str>) -> Markup {
@@ -272,6 +307,6 @@ fn operations(input: &[String], problem: Option<&str>) -> Markup {
         anything else are refused.";
     mark_invalid(
         problem,
-        &checkboxes("operations", "What the study computes", &hint(problem, about), &choices),
+        &checkboxes("operations", label_of("operations"), &hint(problem, about), &choices),
     )
 }

@@ -6,6 +6,7 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::StoredJob;
 use tributary_control_plane::jobs::queue::QueuePositions;
 use tributary_control_plane::jobs::status::JobStatus;
+use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies;
 use tributary_control_plane::view::View;
 use tributary_job::Operation;
@@ -26,16 +27,20 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
     let loaded = run_throttled(async move {
         let study = studies::status(&view, &hash).await?;
         let jobs = jobs(&view, &study.hash).await?;
-        Ok::<_, OperationError>((study, jobs))
+        let spending = Spending::for_study(&view, &study.hash, &[]).await?;
+        Ok::<_, OperationError>((study, jobs, spending))
     });
-    let (study, jobs) = loaded.await??;
+    let (study, jobs, spending) = loaded.await??;
+    let [request, decisions] = study.sections();
+    let request = request.facts([("budget", spending.describe(study.study.epsilon))]);
     // `approved()` lists the agencies that have approved the study, and `/ask` is the query form.
     let may_submit = !study.is_over
         && !study.approved().is_empty()
         && visitor.owns(&study.submitter)
         && visitor.may_open("/ask");
     let main = html! {
-        @for section in study.sections() { (section.for_page()) }
+        (request.for_page())
+        (decisions.for_page())
         section {
             h2 { "Jobs" }
             @if jobs.is_empty() { p { "No job has used this study yet." } } @else { (list(&jobs)) }

@@ -13,15 +13,15 @@ use tributary_control_plane::planning::drafting;
 use tributary_control_plane::studies::StudyStatus;
 use tributary_job::Operation;
 use tributary_job::spec::MAX_DESCRIPTION_CHARS;
+use tributary_render::checkboxes;
 use tributary_render::forms::Field;
-use tributary_render::{checkboxes, message};
 
 use super::{FILE, FORM, problem_of, review, scope_fields};
 use crate::content::training::choices::{Choices, pretrained_columns, usable_columns};
 use crate::content::training::{self, own_studies};
 use crate::pages::fields::{
-    LARGEST_GROUP, agencies_field, dataset_field, field_with_error, hint, mark_invalid,
-    periods_field, with_field_labels,
+    LARGEST_GROUP, agencies_field, dataset_field, field_with_error, form_message, hint,
+    mark_invalid, periods_field,
 };
 use crate::request::error::{FieldError, PortalError};
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -78,7 +78,7 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
         match draft_and_review(visitor, &choices, &entries).await {
             Ok(review) => outcome = review,
             Err(PortalError::Field(mistake)) => {
-                let problem = message(&with_field_labels(&mistake.problem));
+                let problem = form_message(&mistake.problem);
                 outcome = review::error_section(mistake.field, &problem);
                 field_error = Some(mistake);
             }
@@ -262,6 +262,13 @@ impl Form<'_> {
             (self.field("target", "Target", "The column that the model predicts.", |field| field.select(&targets)))
             @if !self.for_base.is_empty() { (self.base_fields()) }
             @if !features.is_empty() { (mark_invalid(problem, &checkboxes("columns", "Feature columns", &about, &features))) }
+            (self.field(
+                "name",
+                "Name of the model",
+                "Leave it empty to use the dataset's name. If the name is in use, the model becomes its next version, which \
+                 agencies use only after an operator has promoted it.",
+                |field| field.text_input()
+            ))
             (self.field("epsilon", "Epsilon", epsilon, |field| field.text_input()))
             (self.field(
                 "purpose",

@@ -65,8 +65,10 @@ async fn scope_fields(
     let choices: Vec<_> =
         choices.iter().map(|(hash, words)| (*hash, words.as_str(), *hash == study)).collect();
     let problem = problem_of(field_error, "study");
-    let about =
-        hint(problem, "Under an approved study, data stewards do not have to approve each job.");
+    let about = hint(
+        problem,
+        "Under an approved study, data stewards need not approve each job. The preview names any exception.",
+    );
     Ok(html! {
         (project)
         @if choices.len() > 1 { (mark_invalid(problem, &radio_buttons("study", "Study", &about, &choices))) }

@@ -7,11 +7,12 @@ use tributary_control_plane::query::format_agency_count;
 use tributary_control_plane::text::join_truncated;
 use tributary_job::spec::FeatureSpec;
 use tributary_messages::{Diagnostic, Level};
-use tributary_render::{facts, for_operators, message};
+use tributary_render::{facts, for_operators};
 
 use super::{FILE, SUBMIT};
 use crate::content::training::{JobText, Review};
-use crate::pages::fields::diagnostic;
+use crate::pages::fields::{diagnostic, form_message};
+use crate::pages::models::describe_target;
 use crate::request::upload;
 
 /// The HTML `id` of the review, to which the browser scrolls after a form is sent.
@@ -52,7 +53,7 @@ pub fn section(review: &Review, draft_notes: &[Diagnostic], token: &str) -> Mark
             @if is_refused {
                 section.attention {
                     h2 { "Why the job would be refused" }
-                    ul { @for refusal in &preview.refusals { li { (message(refusal)) } } }
+                    ul { @for refusal in &preview.refusals { li { (form_message(refusal)) } } }
                     p { "Nothing was submitted and no privacy budget was spent. Change the job above and check it again." }
                 }
             }
@@ -118,16 +119,16 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
         | FeatureSpec::Array { column, .. } => column.clone(),
         FeatureSpec::Block { prefix, count, .. } => format!("{count} columns {prefix}*"),
     });
-    let text = spec.data.text.as_ref().filter(|_| spec.data.is_language_model());
     let study =
         study.as_ref().map(|status| format!("{}: {}", status.study.title, status.summary()));
     let project = spec.project.as_ref().map(|name| format!("{name}, whose members see the job"));
     facts(&[
         ("purpose", spec.description.clone()),
+        ("model name", spec.name.clone()),
         ("dataset", spec.dataset.clone()),
         ("periods", tributary_job::period::list(&spec.periods)),
         ("pretrained model", spec.model.base_name().unwrap_or_default().to_owned()),
-        ("target", text.map_or_else(|| spec.data.label.name(), |text| text.column.clone())),
+        ("target", describe_target(spec)),
         ("columns", join_truncated(columns, MAX_NAMES).unwrap_or_default()),
         ("agencies", join_truncated(&spec.agencies, MAX_NAMES).unwrap_or_default()),
         ("secure rounds", preview.plan.rounds.to_string()),
@@ -135,6 +136,11 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
             "study",
             study.unwrap_or_else(|| "none: data stewards may have to approve this job".to_owned()),
         ),
-        ("project", project.unwrap_or_else(|| "none: all signed-in users see the job".to_owned())),
+        (
+            "project",
+            project.unwrap_or_else(|| {
+                "none: only you, operators and auditors see the results".to_owned()
+            }),
+        ),
     ])
 }

@@ -7,6 +7,7 @@ use tributary_data::source::{Row, column_key};
 use tributary_job::JobSpec;
 
 use super::DEFAULT_TEST_SHARE;
+use super::UsedColumns;
 use super::writing::TableWriter;
 use crate::draws::{stream, uniform};
 use crate::error::SimulationError;
@@ -19,10 +20,11 @@ use crate::tables::user_tables::TableFile;
 pub(crate) fn hold_out(
     tables: &[TableFile],
     job: &JobSpec,
+    used: &UsedColumns,
     to: DataDir,
 ) -> Result<DataDir, SimulationError> {
     let Some(first) = tables.first() else { return Ok(to) };
-    let mut names = TextTable::open(first)?.names().to_vec();
+    let mut names = TextTable::open_for_copy(first, used)?.names().to_vec();
     let lacking = job.data.optional_columns().filter(|column| !has_column(&names, column));
     let lacking = Vec::from_iter(lacking.map(str::to_owned));
     names.extend(lacking);

@@ -10,6 +10,7 @@ mod label_skew;
 mod rows;
 pub mod site_names;
 pub(super) mod test_table;
+mod used_columns;
 mod writing;
 
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ use assignment::{HELD_OUT, assign_rows};
 pub(crate) use hold_out::hold_out;
 use hold_out::split_test_table;
 use rows::Rows;
+pub use used_columns::UsedColumns;
 use writing::TableWriter;
 pub(crate) use writing::write_plain;
 
@@ -274,7 +276,7 @@ impl PartitionSection {
 }
 
 impl Partition {
-    /// Writes `<agency>/train.csv` and `test.csv` into `root`. In a partition by column, `on_note` receives a message
+    /// Writes the `used` columns as `<agency>/train.csv` and `test.csv` into `root`. In a partition by column, `on_note` receives a message
     /// that lists each value of the column that was assigned to an agency with a different name.
     ///
     /// # Errors
@@ -282,6 +284,7 @@ impl Partition {
     pub fn write(
         &self,
         job: &JobSpec,
+        used: &UsedColumns,
         root: DataDir,
         on_note: &mut dyn FnMut(String),
     ) -> Result<DataDir, SimulationError> {
@@ -302,13 +305,16 @@ impl Partition {
             ));
         }
         self.convention_note(job).into_iter().for_each(&mut *on_note);
-        let mut reader = TextTable::open_for_copy(&table)?;
+        let site =
+            if let PartitionRule::Column { column } = &self.by { Some(column) } else { None };
+        let used = used.clone().with(site.into_iter().chain(&self.keep_together));
+        let mut reader = TextTable::open_for_copy(&table, &used)?;
         let paths = agencies.iter().map(|agency| root.train(agency));
         let mut train_writer = TableWriter::new(paths.collect(), reader.names())?;
         let test_output = match &self.test {
             TestRecords::Share(_) => vec![root.test()],
             TestRecords::Table(path) => {
-                write_plain(&self.detect_test_table(path, &table, &numbers)?, &root.test())?;
+                write_plain(&self.detect_test_table(path, &table, &numbers)?, &used, &root.test())?;
                 Vec::new()
             }
         };

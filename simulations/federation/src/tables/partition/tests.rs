@@ -60,7 +60,12 @@ fn partitioned_as(
     let path = dir.path().join("table.csv");
     std::fs::write(&path, table(rows)).unwrap();
     let partition = Partition { table: path, ..partition };
-    let data = partition.write(&job, DataDir::new(dir.path().join("data")), &mut |_| ());
+    let data = partition.write(
+        &job,
+        &UsedColumns::of(&job.data),
+        DataDir::new(dir.path().join("data")),
+        &mut |_| (),
+    );
     let data = data.map_err(|e| e.to_string())?;
     data.check(&job.agencies).unwrap();
     let expected_dir = DataDir::new(dir.path().join("data"))
@@ -225,7 +230,8 @@ fn rows_go_to_the_agency_whose_name_matches_their_column_value() {
             Partition { by: by.clone(), ..iid_partition(path.clone(), TestRecords::Share(0.1)) };
         let mut notes = Vec::new();
         let root = DataDir::new(dir.path().join("data"));
-        let data = partition.write(&job, root, &mut |line| notes.push(line));
+        let data =
+            partition.write(&job, &UsedColumns::of(&job.data), root, &mut |line| notes.push(line));
         let data = data.map_err(|e| e.to_string())?;
         let offices = |agency: &String| {
             let text = std::fs::read_to_string(data.train(agency)).unwrap();
@@ -282,8 +288,14 @@ fn separate_test_table_leaves_all_rows_for_training() {
     std::fs::write(&test, "y;id\n1;\"5,5\"\n").unwrap();
     let test = TestRecords::Table(test);
     let partition = iid_partition(path, test);
-    let data =
-        partition.write(&job(3), DataDir::new(dir.path().join("data")), &mut |_| ()).unwrap();
+    let data = partition
+        .write(
+            &job(3),
+            &UsedColumns::of(&job(3).data),
+            DataDir::new(dir.path().join("data")),
+            &mut |_| (),
+        )
+        .unwrap();
     assert_eq!(std::fs::read_to_string(data.test()).unwrap(), "y,id\n1,\"5,5\"\n");
     let lines = |agency| std::fs::read_to_string(data.train(agency)).unwrap().lines().count();
     // Each file has a header and ten of the 30 rows.
@@ -298,7 +310,14 @@ fn spreadsheet_csv_is_partitioned_and_errors_cite_source_lines() {
     let rows: String = (0..30).map(|at| format!("{},5;{}\n", at % 3, at % 4)).collect();
     std::fs::write(&path, format!("x1;y\n{rows}")).unwrap();
     let partition = iid_partition(path.clone(), TestRecords::Share(0.2));
-    let data = partition.write(&job, DataDir::new(dir.path().join("data")), &mut |_| ()).unwrap();
+    let data = partition
+        .write(
+            &job,
+            &UsedColumns::of(&job.data),
+            DataDir::new(dir.path().join("data")),
+            &mut |_| (),
+        )
+        .unwrap();
     data.load(&job.agencies, &job.data).unwrap();
     assert!(partition.find_error(&job.data, &Assets::none()).is_none());
     std::fs::write(&path, format!("x1;y\n{rows}0,5;9\n")).unwrap();

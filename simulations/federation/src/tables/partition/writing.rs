@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_data::source::Row;
 
+use super::UsedColumns;
 use crate::error::{SimulationError, make_folder, write_file};
 use crate::tables::text_table::{DroppedRows, TextTable, add_line, cell};
 use crate::tables::user_tables::TableFile;
@@ -61,9 +62,13 @@ impl TableWriter {
     }
 }
 
-/// Writes a whole table as comma-separated CSV with one header row. Returns the numbers of rows that it drops.
-pub(crate) fn write_plain(from: &TableFile, to: &Path) -> Result<DroppedRows, SimulationError> {
-    let mut reader = TextTable::open_for_copy(from)?;
+/// Writes the `used` columns of a table as comma-separated CSV with one header row. Returns the numbers of rows that it drops.
+pub(crate) fn write_plain(
+    from: &TableFile,
+    used: &UsedColumns,
+    to: &Path,
+) -> Result<DroppedRows, SimulationError> {
+    let mut reader = TextTable::open_for_copy(from, used)?;
     let mut writer = TableWriter::new(vec![to.to_owned()], reader.names())?;
     while let Some(row) = reader.next()? {
         writer.add(0, row)?;

@@ -5,8 +5,6 @@
 //! Simulations read *plain* CSV, which is uncompressed and needs no format settings. Tables in other formats are first
 //! converted to CSV copies.
 
-use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::slice;
 
@@ -20,7 +18,7 @@ use tributary_job::spec::DataSpec;
 use super::{NumberColumns, TableFile, TableFormat, tables_named};
 use crate::error::{SimulationError, make_folder};
 use crate::tables::data::{DataDir, missing_table_error};
-use crate::tables::partition::{hold_out, write_plain};
+use crate::tables::partition::{UsedColumns, hold_out, write_plain};
 use crate::tables::text_table::DroppedRows;
 
 /// A user-supplied folder of tables.
@@ -143,6 +141,7 @@ impl UserTables {
     pub fn prepare_data(
         &self,
         job: &JobSpec,
+        used: &UsedColumns,
         to: DataDir,
         will_be_poisoned: bool,
     ) -> Result<DataDir, SimulationError> {
@@ -167,18 +166,14 @@ impl UserTables {
             let mut dropped_rows = DroppedRows::default();
             // The training tables come first.
             for (index, (file, (_, to))) in files.iter().zip(&copies).enumerate() {
-                let dropped = if file.is_plain() {
-                    copy(file.path(), to).map(|()| DroppedRows::default())?
-                } else {
-                    write_plain(file, to)?
-                };
+                let dropped = write_plain(file, used, to)?;
                 if index < job.agencies.len() {
                     dropped_rows += dropped;
                 }
             }
             to.with_dropped_rows(dropped_rows, files.first())
         } else {
-            hold_out(training, job, to)?
+            hold_out(training, job, used, to)?
         };
         if let (assets, Some(folder)) = (self.original_dir().assets(), to.assets().folder()) {
             let entries = assets.folder().and_then(|folder| std::fs::read_dir(folder).ok());
@@ -243,6 +238,7 @@ pub fn is_table(path: &Path) -> bool {
 /// Copies a file without its permissions, unlike `fs::copy`, because the original may be read-only.
 fn copy(from: &Path, to: &Path) -> Result<(), SimulationError> {
     make_folder(to.parent().unwrap_or(Path::new(".")))?;
-    let copied = File::create(to).and_then(|mut to| io::copy(&mut File::open(from)?, &mut to));
-    copied.map(drop).map_err(SimulationError::io(from))
+    let copied =
+        std::fs::read(from).and_then(|content| tributary_files::write_private(to, &content));
+    copied.map_err(SimulationError::io(from))
 }

@@ -11,6 +11,7 @@ use tributary_job::spec::LabelSpec;
 
 use super::*;
 use crate::tables::data::DataDir;
+use crate::tables::partition::UsedColumns;
 
 /// A table in plain CSV. Its German column names mean size, city, number, event and days.
 const PLAIN: &str = "größe,stadt,zahl,ereignis,tage\n12.5,Köln,1204,TRUE,3.5\n7,Ulm,950,FALSE,11\n\
@@ -77,7 +78,12 @@ fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> UserT
 fn read(extension: &str, content: &[u8], settings: &str) -> Result<String, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
     let user_tables = folder(&dir.path().join("own"), extension, content, settings);
-    let data = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false);
+    let data = user_tables.prepare_data(
+        &job,
+        &UsedColumns::of(&job.data),
+        DataDir::new(dir.path().join("data")),
+        false,
+    );
     let data = data.map_err(|e| e.to_string())?;
     assert_eq!(data.root() == user_tables.original_dir().root(), user_tables.are_plain(&job));
     let source_error = user_tables.find_error(&job.agencies, &job.data, &Assets::none());
@@ -176,8 +182,14 @@ fn training_tables_settle_what_the_test_table_leaves_ambiguous() {
     let user_tables = folder(&dir.path().join("own"), "csv", training.as_bytes(), "");
     let test = "größe\tstadt\tzahl\tereignis\ttage\n8.500\tUlm\t1.204\t1\t3\n";
     fs::write(dir.path().join("own/test.csv"), test).unwrap();
-    let data =
-        user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false).unwrap();
+    let data = user_tables
+        .prepare_data(
+            &job,
+            &UsedColumns::of(&job.data),
+            DataDir::new(dir.path().join("data")),
+            false,
+        )
+        .unwrap();
     assert!(fs::read_to_string(data.test()).unwrap().ends_with("\n8500,Ulm,1204,1,3\n"));
     assert_eq!(serde_json::json!(data.notations()[0]).to_string(), r#"{"decimal":","}"#);
 }
@@ -276,11 +288,23 @@ fn a_users_own_tables_are_copied_and_never_changed() {
     fs::create_dir(root.join("assets")).unwrap();
     fs::write(root.join("assets/tokenizer.json"), "{}").unwrap();
     fs::write(root.join("isle/test.csv"), PLAIN).unwrap();
-    let copy = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), true).unwrap();
+    let copy = user_tables
+        .prepare_data(
+            &job,
+            &UsedColumns::of(&job.data),
+            DataDir::new(dir.path().join("data")),
+            true,
+        )
+        .unwrap();
     copy.check(&job.agencies).unwrap();
     assert!(copy.root().join("assets/tokenizer.json").is_file());
     assert!(copy.root().join("isle/test.csv").is_file());
-    let same = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data/../own")), true);
+    let same = user_tables.prepare_data(
+        &job,
+        &UsedColumns::of(&job.data),
+        DataDir::new(dir.path().join("data/../own")),
+        true,
+    );
     let problem = same.unwrap_err().to_string();
     assert!(problem.contains("your input tables: choose another --out"), "{problem}");
     assert_eq!(fs::read_to_string(root.join("isle/train.csv")).unwrap(), PLAIN);
@@ -298,8 +322,14 @@ fn test_table_is_read_with_the_card_of_the_training_tables() {
     let card = "[columns.stadt]\ncategory = { values = [\"Köln\", \"Ulm\"], codes = [\"1\", \"2\"] }\nmissing = [\"-9\"]";
     fs::write(dir.path().join("own/train.card.toml"), card).unwrap();
     assert!(!user_tables.are_plain(&job));
-    let data =
-        user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false).unwrap();
+    let data = user_tables
+        .prepare_data(
+            &job,
+            &UsedColumns::of(&job.data),
+            DataDir::new(dir.path().join("data")),
+            false,
+        )
+        .unwrap();
     for path in [data.train("isle"), data.test()] {
         assert_eq!(fs::read_to_string(path).unwrap(), PLAIN);
     }
@@ -353,11 +383,9 @@ fn a_scenario_counts_only_the_last_versions_and_its_model_does_not_store_that() 
         toml::from_str("key = { column = 'id', repeats = 'versions' }").unwrap();
     assert_eq!(format.section(), None);
     let file = format.detect_file_format(&from, &NumberColumns::none());
-    let dropped = crate::tables::partition::write_plain(&file.unwrap(), &to).unwrap();
-    assert_eq!(
-        (fs::read_to_string(to).unwrap().as_str(), dropped.filtered),
-        ("x,id\nb,2\nc,1\n", 1)
-    );
+    let used = UsedColumns::default().with([&"X".to_owned()]);
+    let dropped = crate::tables::partition::write_plain(&file.unwrap(), &used, &to).unwrap();
+    assert_eq!((fs::read_to_string(to).unwrap().as_str(), dropped.filtered), ("x\nb\nc\n", 1));
 }
 
 #[test]
@@ -375,9 +403,7 @@ fn a_job_that_names_periods_reads_only_their_rows() {
     fs::write(dir.path().join("other.card.toml"), "first_entry = 'seen'").unwrap();
     assert!(TableFormat::default().in_periods_of(&job, &tables).is_err());
     let file = format.detect_file_format(&from, &NumberColumns::none());
-    let dropped = crate::tables::partition::write_plain(&file.unwrap(), &to).unwrap();
-    assert_eq!(
-        (fs::read_to_string(to).unwrap().as_str(), dropped.filtered),
-        ("x,entered\nb,2026-03-31\n", 3)
-    );
+    let used = UsedColumns::default().with([&"X".to_owned()]);
+    let dropped = crate::tables::partition::write_plain(&file.unwrap(), &used, &to).unwrap();
+    assert_eq!((fs::read_to_string(to).unwrap().as_str(), dropped.filtered), ("x\nb\n", 3));
 }

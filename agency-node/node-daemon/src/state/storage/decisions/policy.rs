@@ -23,8 +23,9 @@ pub(super) fn adopt(
     else {
         return Ok(None);
     };
-    let save =
-        |path: &Path, text: &str| tributary_files::replace(path, text.as_bytes(), Some(0o600));
+    let save = |path: &Path, text: &str| {
+        tributary_files::replace(path, text.as_bytes(), Some(tributary_files::PRIVATE))
+    };
     let other = data_dir.join("policy.toml.earlier");
     let choose = || -> io::Result<String> {
         let modified = if_exists(path.metadata().and_then(|file| file.modified()))?;

@@ -57,15 +57,24 @@ pub(super) const TABLES: &[Table] = &[
         ],
     },
     Table {
-        name: "card",
-        select: "SELECT json_array(dataset, version, text) FROM card ORDER BY 1",
+        name: "standing_set",
+        select: "SELECT json_array(dataset, agencies) FROM standing_set ORDER BY 1",
         adopt: &[
-            "INSERT INTO card (dataset, version, text) SELECT value->>0, value->>1, value->>2 FROM json_each(?1) \
+            "INSERT OR REPLACE INTO standing_set (dataset, agencies) SELECT value->>0, value->>1 FROM json_each(?1) \
+                  WHERE value->>0 NOT IN (SELECT line->>'$.body.dataset' FROM audit \
+                  WHERE line->>'kind' = 'standing-set' AND line->>'at' > ?2)",
+        ],
+    },
+    Table {
+        name: "card",
+        select: "SELECT json_array(dataset, version, text, withdrawn_text) FROM card ORDER BY 1",
+        adopt: &["INSERT INTO card (dataset, version, text, withdrawn_text) \
+                  SELECT value->>0, value->>1, value->>2, value->>3 FROM json_each(?1) \
                   WHERE NOT EXISTS (SELECT 1 FROM audit WHERE instr(line, '\"' || (value->>0) || ': card ') \
                   AND line->>'at' > ?2) \
-                  ON CONFLICT (dataset) DO UPDATE SET version = excluded.version, text = excluded.text \
-                  WHERE excluded.version >= version AND excluded.text IS NOT text",
-        ],
+                  ON CONFLICT (dataset) DO UPDATE SET version = excluded.version, text = excluded.text, \
+                  withdrawn_text = excluded.withdrawn_text \
+                  WHERE excluded.version >= version AND excluded.text IS NOT text"],
     },
     Table {
         name: "dataset",

@@ -22,6 +22,10 @@ use crate::state::ledger_copy::CopyProblem;
 use crate::state::ledger_head::{LedgerHeadError, contains};
 use crate::state::storage::{Storage, StorageError};
 
+/// What the epsilon of a budget means after its unit has changed from the record to the person.
+pub(crate) const SPENT_PER_RECORD: &str = "What earlier jobs spent stays spent. Those jobs protected single records, so \
+    the epsilon per person covers only the later jobs";
+
 /// Prints each dataset's spent, reserved and remaining budget, and the ledger's head.
 pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
@@ -105,6 +109,9 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
     lines.extend(sharing.map(|(other, _)| format!("{other}: shares the budget of {name}")));
     if status.unprotected {
         lines.push(format!("{name}: no epsilon bound: exact sums were released (mode none)"));
+    }
+    if status.spent_per_record {
+        lines.push(format!("{name}: {SPENT_PER_RECORD}"));
     }
     if status.written_off {
         let lost = "entries of the budget ledger were lost; all of the budget counts as spent";

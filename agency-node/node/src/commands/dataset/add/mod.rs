@@ -1,17 +1,19 @@
 //! The `tributary node dataset add` command, which registers a table under one name with a permanent privacy budget.
 
 pub(super) mod relocate;
+pub(crate) mod statements;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
+use tributary_catalogue::Codebook;
 use tributary_messages::warning;
 use tributary_process::shell::quoted;
 use tributary_wire::DatasetName;
 
 use super::card::codebook;
 use super::table_location::TableLocationArgs;
-use super::{check, format_detection, share};
+use super::{check, format_detection, share, unit};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, MIN_DELTA, ProtectedUnit};
 use crate::clock::timestamp;
 use crate::commands::DataDirArg;
@@ -61,12 +63,21 @@ pub struct AddArgs {
     /// The delta of the privacy budget's (epsilon, delta) guarantee. It must be at least 1e-9.
     #[arg(long, default_value_t = DEFAULT_DELTA)]
     delta: f64,
+    /// The column that identifies a person, if a person can have several rows. The budget then protects persons. If
+    /// left out, it is the `person` of the federation's codebook.
+    #[arg(long, value_name = "COLUMN")]
+    person: Option<String>,
+    /// No person has several rows, so the budget protects single records. This option, --person or --unit is required,
+    /// unless the federation's codebook names the person or describes every column of the table.
+    #[arg(long, conflicts_with_all = ["person", "unit"])]
+    no_person: bool,
     /// The privacy unit that the budget protects: one record, all records of a person, or all of this agency's data.
-    /// Jobs with a different unit are refused. `dataset unit` changes it until the first job.
-    #[arg(long, value_enum, default_value_t)]
-    pub(crate) unit: ProtectedUnit,
+    /// Jobs with a different unit are refused. `dataset unit` changes it.
+    #[arg(long, value_enum)]
+    pub(crate) unit: Option<ProtectedUnit>,
     /// Charge the new dataset to the privacy budget of the registered dataset NAME. Use this for copies, parts and
-    /// extracts of that dataset, and whenever the two datasets may contain the same people.
+    /// extracts of that dataset, and whenever the two datasets may contain the same people. A further dataset needs
+    /// this option or --new-records.
     #[arg(
             long,
             value_name = "NAME",
@@ -80,7 +91,7 @@ pub struct AddArgs {
 }
 
 impl AddArgs {
-    /// Creates the options for a table with its own record-level budget.
+    /// Creates the options for a table with its own budget.
     pub(crate) fn new(dir: &DataDir, name: &str, path: PathBuf, epsilon_limit: f64) -> Self {
         Self {
             dir: DataDirArg { data_dir: dir.path().to_owned() },
@@ -92,7 +103,9 @@ impl AddArgs {
             declared_records: None,
             epsilon_limit,
             delta: DEFAULT_DELTA,
-            unit: ProtectedUnit::default(),
+            person: None,
+            no_person: false,
+            unit: None,
             shares_budget_with: None,
             new_records: false,
         }
@@ -103,21 +116,51 @@ impl AddArgs {
         self.run_with(mapping).await
     }
 
+    /// Returns the privacy unit that the options state.
+    fn stated_unit(&self) -> Option<ProtectedUnit> {
+        let by_person = self.person.as_ref().map(|_| ProtectedUnit::Person);
+        self.unit.or(by_person).or(self.no_person.then_some(ProtectedUnit::Record))
+    }
+
+    /// Returns the dataset's privacy unit, and the person column if the policy is to name it.
+    fn choose_unit(
+        &self,
+        ledger: &BudgetLedger,
+        described: &Codebook,
+    ) -> anyhow::Result<(ProtectedUnit, Option<String>)> {
+        let (name, stated) = (self.name.as_str(), self.stated_unit());
+        ensure!(
+            self.person.is_none() || stated == Some(ProtectedUnit::Person),
+            "--person needs the unit `person`"
+        );
+        let unit_of = |dataset: &str| ledger.account(dataset).map(|account| account.limit.unit);
+        let by_codebook =
+            described.person.clone().filter(|_| stated.is_none() && unit_of(name).is_none());
+        let wanted = stated.or(by_codebook.as_ref().map(|_| ProtectedUnit::Person));
+        let person = self.person.clone().or(by_codebook);
+        let Some(other) = &self.shares_budget_with else {
+            return Ok((wanted.or(unit_of(name)).unwrap_or_default(), person));
+        };
+        let shared = unit_of(other).with_context(|| format!("dataset {other} has no budget"))?;
+        if let Some(wanted) = wanted.filter(|wanted| *wanted != shared) {
+            bail!(
+                "the privacy unit of {name} is the {wanted}, but the budget of {other} protects the {shared}. \
+                 `tributary node dataset unit` changes the unit of a budget"
+            );
+        }
+        Ok((shared, person))
+    }
+
     /// Registers the table with the text of a mapping.
     pub(crate) async fn run_with(self, mapping: Option<String>) -> anyhow::Result<()> {
         let name = DatasetName::new(self.name.as_str())?;
-        let budget = match self.shares_budget_with {
-            Some(other) => BudgetSource::SharedWith(other),
-            None => BudgetSource::NewAccount(
-                budget_limit(self.epsilon_limit, self.delta)?.for_unit(self.unit),
-            ),
-        };
+        let limit = budget_limit(self.epsilon_limit, self.delta)?;
         let dir = self.dir.open()?;
         let path = location::absolute(&self.path)
             .with_context(|| format!("dataset file {}", self.path.display()))?;
-        let mapping = self.part.add_to_mapping(mapping)?;
+        let mapping = self.part.clone().add_to_mapping(mapping)?;
         let mut source =
-            Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };
+            Source { kind: self.format.clone().unwrap_or_default(), mapping, ..Source::default() };
         let registered = dir.storage().await?.datasets().await?;
         if let Some(old) = registered.iter().find(|old| old.name == name.as_str() && path.is_dir())
         {
@@ -134,14 +177,13 @@ impl AddArgs {
             source = format_detection::read_time_spans_by_card(&path, source)
                 .with_context(failure_context)?;
         }
-        let unit = match &budget {
-            BudgetSource::SharedWith(other) => {
-                format_detection::protected_unit(&dir, other).await?
-            }
-            BudgetSource::NewAccount(limit) => limit.unit,
+        let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
+        let (unit, person) = self.choose_unit(&ledger, &described)?;
+        let budget = match &self.shares_budget_with {
+            Some(other) => BudgetSource::SharedWith(other.clone()),
+            None => BudgetSource::NewAccount(limit.for_unit(unit)),
         };
         // The rows of a budget with periods must be dated alike in all its datasets.
-        let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
         let is_dated_alike = |old: &&DatasetRow| {
             would_share(&ledger, &budget, &old.name) && ledger.date_rule(&old.name).is_some()
         };
@@ -165,14 +207,25 @@ impl AddArgs {
             warning!("dataset_registration", "{remark}").emit();
         }
         let name = name.as_str();
+        // A ledger that was recovered from an export knows the dataset, and the statements that were made for it.
+        if ledger.account(name).is_none() {
+            if unit == ProtectedUnit::Record && self.stated_unit().is_none() {
+                statements::require_person(&records, &described)?;
+            }
+            if self.shares_budget_with.is_none() && !self.new_records {
+                statements::require_sharing(name, &registered)?;
+            }
+        }
+        if let Some(column) = &person {
+            unit::check_person_column(&records, column)
+                .context("give --person COLUMN or --no-person")?;
+        }
         register_dataset(&dir, name, &path, &source, declared, &budget).await?;
         if self.new_records {
             share::state_separate(&dir, name).await?;
-        } else {
-            let unstated = crate::problems::Inputs::load(&dir.storage().await?).await?.unstated;
-            for problem in unstated.iter().filter(|problem| problem.concerns(name)) {
-                warning!("dataset_registration", "{}. {}", problem.message, problem.remedy).emit();
-            }
+        }
+        if person.is_some() {
+            unit::change(&dir, name, unit, person.as_deref()).await?;
         }
         if self.declared_records.is_none() {
             println!(

@@ -53,7 +53,8 @@ pub struct CardAction {
     /// Print the published card as TOML, so that you can edit it and publish it again with --set.
     #[arg(long)]
     show: bool,
-    /// Remove the card from the catalogue. Others may have read it already.
+    /// Remove the card and its terms of use from the catalogue. Others may have read it already. Hidden columns stay
+    /// hidden.
     #[arg(long)]
     withdraw: bool,
 }
@@ -96,7 +97,6 @@ pub(super) async fn run_card_action(
     if action.withdraw {
         let now = context::now(&storage).await?;
         println!("{}", withdraw_card(&storage, name, &now).await?);
-        warn_of_unhidden_columns(text, None);
         return Ok(());
     }
     let card = DatasetCard::from_canonical(text)?;
@@ -188,13 +188,14 @@ async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow
         fit::print(dir, name, conformance, &card.codebook());
     }
     warnings.iter().for_each(|warning| warning!("dataset_card", "{warning}").emit());
-    let before = storage.cards().await?.remove(name).unwrap_or_default();
+    let before = storage.newest_card(name).await?;
+    let shown_before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
-    warn_of_unhidden_columns(&before, Some(&card));
+    warn_of_unhidden_columns(&before, &card);
     if let Some(warning) = own_rules::dropped_warning(&before, &card) {
         warning!("reading_rules_dropped", "{warning}").emit();
     }
-    let study_warning = study_exposure_warning(storage, &before, &card).await?;
+    let study_warning = study_exposure_warning(storage, &shown_before, &card).await?;
     study_warning.iter().for_each(|warning| warning!("study_columns", "{warning}").emit());
     println!("The running daemon sends the card to the aggregator, which shows it to its users");
     if storage.retired().await?.contains_key(name) {
@@ -302,7 +303,7 @@ pub(crate) fn card_template(row: &DatasetRow) -> anyhow::Result<String> {
 }
 
 /// Warns about columns that the previous card (canonical text) hid and that jobs may now read.
-fn warn_of_unhidden_columns(before: &str, new_card: Option<&DatasetCard>) {
+fn warn_of_unhidden_columns(before: &str, new_card: &DatasetCard) {
     let shown = unhidden_columns(before, new_card);
     if !shown.is_empty() {
         warning!(
@@ -315,13 +316,13 @@ fn warn_of_unhidden_columns(before: &str, new_card: Option<&DatasetCard>) {
 }
 
 /// Returns the columns that the previous card (canonical text) hid and the new one does not.
-pub(crate) fn unhidden_columns(before: &str, new_card: Option<&DatasetCard>) -> Vec<String> {
+pub(crate) fn unhidden_columns(before: &str, new_card: &DatasetCard) -> Vec<String> {
     let hides = |card: &DatasetCard, name: &String| {
         card.columns.get(name).is_some_and(|column| column.hidden)
     };
     let Ok(before) = DatasetCard::from_canonical(before) else { return Vec::new() };
     let names = before.columns.keys().filter(|name| hides(&before, name));
-    names.filter(|name| new_card.is_none_or(|new_card| !hides(new_card, name))).cloned().collect()
+    names.filter(|name| !hides(new_card, name)).cloned().collect()
 }
 
 /// Returns a warning if `card` exposes new columns to an approved study. A study without a column list may read every

@@ -121,9 +121,8 @@ async fn newly_unhidden_columns_are_listed() {
         .await
         .unwrap();
     let new_card = published_card(&dir).await.unwrap();
-    assert_eq!(unhidden_columns(&before, Some(&new_card)), ["sex"]);
-    assert_eq!(unhidden_columns(&before, None), ["age", "sex"]);
-    assert_eq!(unhidden_columns("", Some(&new_card)), [""; 0]);
+    assert_eq!(unhidden_columns(&before, &new_card), ["sex"]);
+    assert_eq!(unhidden_columns("", &new_card), [""; 0]);
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let mut accounts = Vec::new();
         for (at, (name, account)) in ledger.reported_accounts().enumerate() {
             let spendings = account.spending_by_job();
-            let names = job_names(&storage, &spendings).await.map_err(failure_page)?;
+            let names = job_names(&storage, &ledger, &spendings).await.map_err(failure_page)?;
             let days = days.remove(name).unwrap_or_default();
             let chart = spending_chart(&format!("budget-{at}"), &days, now.time());
             let year = account.share_of_last_year(now.time());
@@ -99,12 +99,20 @@ fn spending_chart(id: &str, days: &[DailyBalance], now: Option<OffsetDateTime>) 
     PreEscaped(budget_history::budget_chart(id, &points, 100.0, name))
 }
 
+/// How the table names a job.
+struct JobNames {
+    job: String,
+    /// The hash and the title of its study.
+    study: Option<(String, String)>,
+}
+
 /// Returns the names of the most recently charged jobs, omitting any job whose manifest this node no longer has.
 async fn job_names(
     storage: &Storage,
+    ledger: &BudgetLedger,
     spendings: &[JobSpending],
-) -> anyhow::Result<BTreeMap<String, String>> {
-    let requests = storage.requests().await?;
+) -> anyhow::Result<BTreeMap<String, JobNames>> {
+    let (requests, studies) = (storage.requests().await?, storage.consent().await?.studies);
     let mut names = BTreeMap::new();
     for JobSpending { job, .. } in spendings.iter().take(MAX_LISTED_JOBS) {
         let stored_request = requests.iter().find(|request| request.job == *job).cloned();
@@ -114,7 +122,11 @@ async fn job_names(
         };
         let manifest = stored_request
             .and_then(|stored_request| Manifest::from_canonical(&stored_request.manifest).ok());
-        names.extend(manifest.map(|manifest| (job.clone(), manifest.identifier().to_owned())));
+        let Some(manifest) = manifest else { continue };
+        let study =
+            ledger.study_of(job, &manifest.spec).and_then(|hash| studies.get_key_value(hash));
+        let study = study.map(|(hash, study)| (hash.clone(), study.title.clone()));
+        names.insert(job.clone(), JobNames { job: manifest.identifier().to_owned(), study });
     }
     Ok(names)
 }
@@ -123,14 +135,21 @@ async fn job_names(
 /// unbounded.
 fn jobs_table(
     spendings: &[JobSpending],
-    names: &BTreeMap<String, String>,
+    names: &BTreeMap<String, JobNames>,
     unprotected: &BTreeSet<String>,
 ) -> Markup {
-    let headings =
-        ["job", "last charged", "in progress", "epsilon of this job alone", "share of the budget"];
+    let headings = [
+        "job",
+        "study",
+        "last charged",
+        "in progress",
+        "epsilon of this job alone",
+        "share spent",
+        "still reserved",
+    ];
     let row = |spending: &JobSpending| {
         let name = match names.get(&spending.job) {
-            Some(name) => Text::link(name, format!("/requests/{}", spending.job)),
+            Some(names) => Text::link(&names.job, format!("/requests/{}", spending.job)),
             None => Text::from(spending.job.get(..12).unwrap_or(&spending.job)),
         };
         let (epsilon, share) = if unprotected.contains(&spending.job) {
@@ -140,9 +159,21 @@ fn jobs_table(
         };
         let last = spending.last_charged.map(|last| last.date().to_string()).unwrap_or_default();
         let is_open = if spending.is_open { "yes" } else { "no" };
-        [name, last.into(), is_open.into(), epsilon.into(), share.into()]
+        let study = names.get(&spending.job).and_then(|names| names.study.as_ref());
+        let study = study.map(|(hash, title)| Text::link(title, format!("/requests/{hash}")));
+        let reserved =
+            if spending.is_open { format_share(spending.share_reserved) } else { String::new() };
+        [
+            name,
+            study.unwrap_or_default(),
+            last.into(),
+            is_open.into(),
+            epsilon.into(),
+            share.into(),
+            reserved.into(),
+        ]
     };
-    let table = Table { numeric_columns: 3..5, ..Table::new_text("Budget spent by job", headings) };
+    let table = Table { numeric_columns: 4..7, ..Table::new_text("Budget spent by job", headings) };
     let table = table.rows(spendings.iter().take(MAX_LISTED_JOBS).map(row));
     html! {
         @if spendings.is_empty() { p { "No job has spent anything." } } @else { (table) }
@@ -162,6 +193,7 @@ mod tests {
             is_open: false,
             epsilon,
             share: epsilon / 8.0,
+            share_reserved: 0.0,
         };
         let spendings = [spending("noiseless", 0.0), spending("noisy", 2.0)];
         let table = jobs_table(&spendings, &BTreeMap::new(), &["noiseless".to_owned()].into())

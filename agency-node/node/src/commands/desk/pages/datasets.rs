@@ -47,7 +47,7 @@ fn row(dataset: &DatasetState, ledger: &BudgetLedger, list: &OpenProblems) -> [T
         (Some(since), _, _) => format!("withdrawn since {since}"),
         (None, Some(since), _) => format!("retired since {since}"),
         (None, None, Some(problem)) => format!("open problem: {}", problem.code),
-        (None, None, None) => "available to jobs".to_owned(),
+        (None, None, None) => "available to jobs while the node runs".to_owned(),
     };
     let account = ledger.account_name(&row.name).unwrap_or("no budget");
     let budget = match ledger.status(&row.name).filter(|budget| !budget.unprotected) {

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use maud::html;
-use tributary_daemon::web::redirect_home;
+use tributary_daemon::web::{LinkForm, redirect_home};
 
 use crate::commands::desk::{Authentication, Desk, PageContent};
 
@@ -15,7 +15,7 @@ use crate::commands::desk::{Authentication, Desk, PageContent};
 pub async fn link_page(State(desk): State<Arc<Desk>>) -> PageContent {
     let main = html! {
         p { "This single-use link opens the desk in this browser. " (desk.sessions.idle_timeout().to_string()) }
-        form method="post" { button type="submit" { "Open the desk" } }
+        (LinkForm::render("Open the desk"))
     };
     PageContent::new("Open the desk", main)
 }
@@ -25,8 +25,9 @@ pub async fn enter(
     State(desk): State<Arc<Desk>>,
     Path(secret): Path<String>,
     headers: HeaderMap,
+    LinkForm { page }: LinkForm,
 ) -> Result<Response, PageContent> {
-    if !matches!(&desk.authentication, Authentication::Link(link) if link.redeem(&secret)) {
+    if !matches!(&desk.authentication, Authentication::Link(link) if link.redeem(&secret, &page)) {
         let text = "This single-use link is invalid or has already been used. To get a new link, restart the desk \
             (`tributary node desk`).";
         return Err(PageContent::error(StatusCode::FORBIDDEN, "You are not signed in", text));

@@ -3,7 +3,6 @@
 pub mod audit_log;
 pub mod budget;
 pub mod card;
-mod card_view;
 pub mod cards;
 pub mod confirm;
 pub mod datasets;

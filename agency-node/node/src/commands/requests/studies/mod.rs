@@ -3,6 +3,7 @@
 //! A project's *charter*, the request that agencies join the project, is represented as a study too. Approving a
 //! charter makes this agency join the project, but authorises no job.
 
+pub(crate) mod jobs;
 pub(crate) mod texts;
 
 use anyhow::{Context, bail, ensure};
@@ -16,7 +17,6 @@ use crate::approval::briefs;
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, MIN_HASH_PREFIX};
 use crate::consent::brief::StudyBrief;
-use crate::consent::columns::with_derived_columns;
 use crate::consent::lapse::candidate_studies;
 use crate::consent::statement::parse_time;
 use crate::consent::studies::{read_card, read_terms, study_end};
@@ -65,10 +65,7 @@ impl OfferedStudy {
     /// Builds the study's brief, the summary that the data steward reviews.
     pub fn brief(&self, context: &CommandContext) -> StudyBrief {
         let dataset = &self.study.dataset;
-        let card = with_derived_columns(
-            read_card(&context.cards, dataset),
-            context.consent.derived_columns.get(dataset),
-        );
+        let card = context.consent.effective_card(dataset, read_card(&context.cards, dataset));
         let decision = context.consent.decisions.get(&self.hash).cloned();
         let study = (self.hash.as_str(), &self.study);
         let (policy, consent) = (&context.policy.approval, &context.consent);
@@ -146,6 +143,8 @@ impl OfferedStudy {
             state,
             why,
             asks: None,
+            requester: Some(self.study.asked.by.clone()),
+            is_revoked: context.consent.is_revoked(&self.hash),
         }
     }
 }
@@ -209,13 +208,14 @@ pub(super) async fn show(
         println!("{title}: {purpose}");
     }
     print!("\n{}", format_sections(&briefs::study_sections(&brief)));
+    print!("\n{}", jobs::section(context, offered).await?);
     let mut warnings = super::describe_problems(&problems, dataset);
     warnings.extend(offered.warnings(context).await?);
     print!("\n{}", briefs::status_section(state, &why, &offered.first_seen, &warnings));
     texts::print(context, offered, options).await?;
     if state == "waits" && !offered.study.charter {
         println!(
-            "\nTo approve the study for its whole duration, including refreshed data: `tributary node study approve {} \
+            "\nTo approve the study for its whole duration: `tributary node study approve {} \
              --whole-study --key FILE`",
             offered.short_hash()
         );
@@ -241,7 +241,7 @@ pub(crate) async fn for_whole_study<'a>(
         format!("--whole-study applies only to studies and projects, and none begins with {prefix}")
     })?;
     let (expires, _) = whole_duration(context, &offered.study);
-    Ok(ApprovalTerms { expires, any_version: true, expected_version: None, ..terms })
+    Ok(ApprovalTerms { expires, expected_version: None, ..terms })
 }
 
 /// Describes how an approval falls short of the whole study, and the remedy. Returns `None` if it does not.
@@ -262,7 +262,7 @@ fn describe_shortfall(
     let remedy = match whole_duration(context, study) {
         (_, true) => "an approval of the whole study (--whole-study) does not".to_owned(),
         (allowed, false) => format!(
-            "an approval of the whole study (--whole-study) covers refreshed data, but the policy limits it to {} days \
+            "an approval of the whole study (--whole-study) lasts longer, but the policy limits it to {} days \
              (approval.max_study_days)",
             allowed.whole_days()
         ),
@@ -292,14 +292,15 @@ pub(super) async fn draft_for_study(
     let dataset = &study.dataset;
     // The approval with which the agency joins a project covers every dataset version, because the project's jobs have
     // their own approvals.
-    let terms = if study.charter {
-        ApprovalTerms { any_version: true, expected_version: None, ..terms }
-    } else {
-        terms
-    };
+    let terms =
+        if study.charter { ApprovalTerms { expected_version: None, ..terms } } else { terms };
     ensure!(
         !(study.charter && terms.own_networks),
         "--own-networks applies only to studies, but this request is a project"
+    );
+    ensure!(
+        !terms.standing_set,
+        "--standing-set applies only to jobs and queries, which name their agencies"
     );
     // An approval cannot outlast its study.
     let end = study_end(study).context("the study has no end date")?;

@@ -26,9 +26,14 @@ async fn find_study(context: &CommandContext, hash: &str) -> OfferedStudy {
     find(context, &hash[..8]).await.unwrap().unwrap()
 }
 
-/// Returns the terms of a 30-day approval. With `any_version`, it covers all versions of the dataset.
-fn thirty_days(any_version: bool) -> ApprovalTerms<'static> {
-    ApprovalTerms { expires: days(30), any_version, own_networks: false, expected_version: None }
+/// Returns the terms of a 30-day approval.
+fn thirty_days() -> ApprovalTerms<'static> {
+    ApprovalTerms {
+        expires: days(30),
+        standing_set: false,
+        own_networks: false,
+        expected_version: None,
+    }
 }
 
 #[tokio::test]
@@ -41,7 +46,7 @@ async fn study_approval_expires_with_the_study_and_can_be_revoked() {
     let before = context(&dir).await;
     let study = find_study(&before, &hash).await;
     assert_eq!(study.state(&before).state, "waits");
-    approve(&before, &study, &jane, thirty_days(false)).await.unwrap();
+    approve(&before, &study, &jane, thirty_days()).await.unwrap();
     let after = context(&dir).await;
     match study.status(&after, &after.consent) {
         StudyStatus::Approved { until, .. } => assert_eq!(Some(until), study_end(&study.study)),
@@ -71,7 +76,7 @@ async fn approval_covers_custom_networks_only_if_the_steward_includes_them() {
     for own_networks in [false, true] {
         let before = context(&dir).await;
         let study = find_study(&before, &hash).await;
-        let terms = ApprovalTerms { own_networks, ..thirty_days(true) };
+        let terms = ApprovalTerms { own_networks, ..thirty_days() };
         let summary = approve(&before, &study, &jane, terms).await.unwrap().summary;
         assert_eq!(summary.contains("use custom neural networks"), own_networks, "{summary}");
         let after = context(&dir).await;
@@ -92,7 +97,7 @@ async fn approval_of_the_whole_study_outlasts_refreshed_data_and_respects_the_po
     let refresh =
         |rows: &str| std::fs::write(root.path().join("t.csv"), format!("x,y\n{rows}")).unwrap();
     let approve_as = async |is_whole: bool| {
-        let (context, terms) = (context(&dir).await, thirty_days(false));
+        let (context, terms) = (context(&dir).await, thirty_days());
         let terms =
             if is_whole { for_whole_study(&context, &hash, terms).await.unwrap() } else { terms };
         approve(&context, &find_study(&context, &hash).await, &jane, terms).await.unwrap().note
@@ -117,7 +122,7 @@ async fn approval_of_the_whole_study_outlasts_refreshed_data_and_respects_the_po
     assert_eq!(approve_as(true).await, None);
     refresh("2,1\n3,0\n");
     assert_eq!(approved_until().await, study_end(&find_study(&before, &hash).await.study));
-    assert!(for_whole_study(&before, &job, thirty_days(false)).await.is_err());
+    assert!(for_whole_study(&before, &job, thirty_days()).await.is_err());
 }
 
 #[tokio::test]
@@ -126,7 +131,7 @@ async fn study_whose_approval_has_ended_can_be_denied() {
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
     let before = context(&dir).await;
-    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days(false)).await.unwrap();
+    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days()).await.unwrap();
     std::fs::write(root.path().join("t.csv"), "x,y\n1,0\n").unwrap();
     record_refusal(&context(&dir).await, &hash, "no", false).await.unwrap();
 }
@@ -145,12 +150,11 @@ async fn invalid_study_approval_is_not_stored() {
         assert!(context(&dir).await.consent.decisions.is_empty(), "{expected_text}");
     };
     // The fixture's policy lets only Jane approve, for at most 40 days.
-    assert_refused(&joe, thirty_days(true), "may not approve").await;
-    assert_refused(&jane, ApprovalTerms { expires: days(41), ..thirty_days(true) }, "40 days")
-        .await;
+    assert_refused(&joe, thirty_days(), "may not approve").await;
+    assert_refused(&jane, ApprovalTerms { expires: days(41), ..thirty_days() }, "40 days").await;
     assert_refused(
         &jane,
-        ApprovalTerms { expected_version: Some("v0"), ..thirty_days(false) },
+        ApprovalTerms { expected_version: Some("v0"), ..thirty_days() },
         "review the request again",
     )
     .await;
@@ -160,13 +164,13 @@ async fn invalid_study_approval_is_not_stored() {
     let restricted = published.replace(general_use, non_commercial_use);
     let storage = dir.storage().await.unwrap();
     storage.publish_card("d", 1, &restricted).await.unwrap();
-    assert_refused(&jane, thirty_days(true), "NCU: no commercial use").await;
+    assert_refused(&jane, thirty_days(), "NCU: no commercial use").await;
     storage.withdraw_card("d").await.unwrap();
     // An approval for all versions of the dataset succeeds even if the dataset's file is missing.
     std::fs::remove_file(root.path().join("t.csv")).unwrap();
-    assert_refused(&jane, thirty_days(false), "t.csv").await;
+    assert_refused(&jane, thirty_days(), "t.csv").await;
     let before = context(&dir).await;
-    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
+    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days()).await.unwrap();
 }
 
 #[tokio::test]
@@ -232,7 +236,7 @@ async fn closed_study_cannot_be_approved() {
     context(&dir).await.storage.persist(&ended).await.unwrap();
     let after = context(&dir).await;
     let study = find_study(&after, &hash).await;
-    let error = approve(&after, &study, &jane, thirty_days(true)).await.unwrap_err().to_string();
+    let error = approve(&after, &study, &jane, thirty_days()).await.unwrap_err().to_string();
     assert!(error.contains("has closed it"), "{error}");
     assert_eq!(study.state(&after).state, "over");
 }
@@ -249,12 +253,12 @@ async fn denying_a_study_ends_its_jobs_permanently() {
     let manifest = before.request(&job).await.unwrap().manifest;
     let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
     before.storage.persist(&accepted).await.unwrap();
-    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
+    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days()).await.unwrap();
     record_refusal(&context(&dir).await, &hash, "another purpose", true).await.unwrap();
     assert_eq!(context(&dir).await.consent.refusal(&job), None);
     record_refusal(&context(&dir).await, &hash, "for good", false).await.unwrap();
     let after = context(&dir).await;
-    approve(&after, &find_study(&after, &hash).await, &jane, thirty_days(true)).await.unwrap();
+    approve(&after, &find_study(&after, &hash).await, &jane, thirty_days()).await.unwrap();
     let after = context(&dir).await;
     let RequestStatus { state, why, .. } =
         request_status(&after, &after.request(&job).await.unwrap());

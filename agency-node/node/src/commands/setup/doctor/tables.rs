@@ -104,6 +104,7 @@ fn check_of(problem: &Problem) -> &'static str {
         "outdated_texts" => "documents",
         "unlisted_periods" => "periods",
         "unstated_budget" => "separate-budget",
+        "unstated_person" => "person",
         "row_effects" => "row-effects",
         "recalled_model" | "current_model_missing" => "model",
         EXCESS_ROWS => "declared-records",

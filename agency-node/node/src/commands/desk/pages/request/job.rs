@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use maud::{Markup, html};
+use tributary_catalogue::{ReviewReason, review_reasons};
 use tributary_job::Job;
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::printable;
@@ -18,15 +19,15 @@ use super::summary::Summary;
 use crate::approval::briefs;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
-use crate::commands::desk::pages::decision::{self, Subject};
+use crate::commands::desk::pages::decision::forms::{self, Subject};
 use crate::commands::desk::pages::{PageResult, problems};
 use crate::commands::desk::service::unlock;
 use crate::commands::requests::{TableInspection, inspect_table, request_status, studies};
 use crate::commands::support::context::CommandContext;
 use crate::consent::brief::{JobBrief, StudyBrief};
 use crate::consent::pins::check_roster;
+use crate::consent::standing;
 use crate::consent::studies::{read_terms, terms_restriction};
-use crate::consent::{ReviewReason, review_reasons};
 use crate::policy::PolicyCheck;
 
 /// Maximum number of agencies that a warning names. The details list all of them.
@@ -69,6 +70,7 @@ pub(super) async fn page(
     findings.check_columns(&brief.data.unshown);
     let terms = check_terms(&mut findings, context, &job, study.as_ref());
     point_out_properties(&mut findings, &job, &brief);
+    findings.point_out(standing::describe_difference(&context.consent, spec));
     findings.point_out(&risk.warning);
     // These warnings name settings, so they are taken out of the sections, whose warnings are shown unchanged.
     let (privacy, work) = (&mut brief.privacy, &mut brief.work);
@@ -88,13 +90,29 @@ pub(super) async fn page(
     let refused = refusal
         .map(|refusal| format!("{refusal}. The job has therefore ended permanently at this node"))
         .or_else(|| is_against_policy.then(|| "the policy refuses the job".to_owned()));
-    let subject = Subject { request: &status, study: None, allows_custom_networks: false, refused };
+    let agencies = standing::agencies_of(spec);
+    let is_automatic = context
+        .policy
+        .approval
+        .auto
+        .as_ref()
+        .is_some_and(|auto| auto.datasets.contains(&spec.dataset));
+    let is_other_set =
+        is_automatic && context.consent.standing_sets.get(&spec.dataset) != Some(&agencies);
+    let other_agencies = is_other_set.then(|| standing::list(&agencies));
+    let subject = Subject {
+        request: &status,
+        study: None,
+        allows_custom_networks: false,
+        refused,
+        other_agencies,
+    };
     let summary = Summary {
         status: &status,
         member: brief.requester.as_ref().map(|requester| requester.member.as_str()),
         requester: brief.requester.as_ref(),
         purpose: describe_purpose(&brief, study.as_ref()),
-        declarations: study.iter().map(describe_study).collect(),
+        declarations: study.as_ref().map(describe_study).unwrap_or_default(),
         computation: describe_computation(&job, &brief),
         columns: list_columns(&job),
         budget: match &brief.budget {
@@ -106,7 +124,7 @@ pub(super) async fn page(
         leaves: describe_leaves(&job),
         is_exact: job.plan().privacy.is_none(),
     };
-    let decision = decision::section(desk_request, context, &subject);
+    let decision = forms::section(desk_request, context, &subject);
     let title = match (spec.analysis(), &spec.query) {
         (Some(_), _) => format!("Analysis of {}", spec.dataset),
         (None, Some(_)) => format!("Query on {}", spec.dataset),
@@ -229,8 +247,11 @@ fn describe_purpose(brief: &JobBrief, study: Option<&StudyBrief>) -> String {
     purpose.map_or_else(|| "No purpose is stated, and no study is named.".to_owned(), String::clone)
 }
 
-fn describe_study(study: &StudyBrief) -> String {
-    format!("Part of the study \"{}\". {}", study.asks.title, describe_declarations(&study.asks))
+fn describe_study(study: &StudyBrief) -> Markup {
+    html! {
+        "Part of the study " a href={ "/requests/" (study.study) } { (study.asks.title) } ". "
+        (describe_declarations(&study.asks))
+    }
 }
 
 fn describe_computation(job: &Job, brief: &JobBrief) -> String {

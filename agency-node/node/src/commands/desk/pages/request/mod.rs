@@ -14,22 +14,24 @@ use axum::Extension;
 use axum::extract::Path;
 
 use super::{PageResult, RequestContext, problems, run_blocking};
-use crate::commands::desk::gate::failure_page;
+use crate::commands::desk::gate::{DeskRequest, failure_page};
 use crate::commands::requests::studies;
 
 /// Renders the page.
 pub async fn page(Extension(desk_request): RequestContext, Path(hash): Path<String>) -> PageResult {
-    run_blocking(async {
-        let context = desk_request.context().await?;
-        match studies::find(&context, &hash).await.map_err(failure_page)? {
-            Some(offered) => {
-                let dataset = &offered.study.dataset;
-                let mut warnings = problems::of_request(&desk_request, &context, dataset).await?;
-                warnings.extend(offered.warnings(&context).await.map_err(failure_page)?);
-                let texts = texts::study_sections(&desk_request, &context, &offered).await?;
-                Ok(study::page(&desk_request, &context, &offered, &warnings, texts))
-            }
-            None => job::page(&desk_request, &context, &hash).await,
-        }
-    })
+    run_blocking(render(&desk_request, &hash))
+}
+
+/// Renders the page of the request with this hash prefix.
+pub(super) async fn render(desk_request: &DeskRequest, hash: &str) -> PageResult {
+    let context = desk_request.context().await?;
+    let Some(offered) = studies::find(&context, hash).await.map_err(failure_page)? else {
+        return job::page(desk_request, &context, hash).await;
+    };
+    let mut warnings = problems::of_request(desk_request, &context, &offered.study.dataset).await?;
+    warnings.extend(offered.warnings(&context).await.map_err(failure_page)?);
+    let jobs = studies::jobs::section(&context, &offered).await.map_err(failure_page)?;
+    let texts = texts::study_sections(desk_request, &context, &offered).await?;
+    let sections = maud::html! { (jobs.for_page()) (texts) };
+    Ok(study::page(desk_request, &context, &offered, &warnings, sections))
 }

@@ -8,7 +8,7 @@ use super::summary::Summary;
 use crate::approval::briefs;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::DeskRequest;
-use crate::commands::desk::pages::decision::{self, Subject};
+use crate::commands::desk::pages::decision::forms::{self, Subject};
 use crate::commands::requests::studies::OfferedStudy;
 use crate::commands::support::context::CommandContext;
 use crate::consent::brief::StudyBrief;
@@ -29,6 +29,7 @@ pub(super) fn page(
         allows_custom_networks: brief.may_train() && context.policy.allows_networks(),
         // The state `excluded` means that the dataset's terms of use rule out the study.
         refused: (status.state == "excluded").then(|| status.why.clone()),
+        other_agencies: None,
     };
     let limit = context.ledger.account(&study.dataset).map(|account| &account.limit);
     let risk = Risk::of_study(brief.kind, study.epsilon, limit);
@@ -49,7 +50,7 @@ pub(super) fn page(
         member: Some(&study.asked.by),
         requester: brief.requester.as_ref(),
         purpose: study.purpose.clone(),
-        declarations: if study.charter { String::new() } else { describe_declarations(study) },
+        declarations: maud::html! { @if !study.charter { (describe_declarations(study)) } },
         computation: describe_computation(study),
         columns: describe_columns(&brief),
         budget: match &brief.budget {
@@ -64,7 +65,7 @@ pub(super) fn page(
             brief.kind, context.policy.min_survivors
         ),
     };
-    let decision = decision::section(desk_request, context, &subject);
+    let decision = forms::section(desk_request, context, &subject);
     PageContent::new(status.name.clone(), summary.render(&findings, &decision, &details))
 }
 

@@ -1,10 +1,11 @@
 //! The layout of a request's page, which is the same for jobs, queries, studies and projects.
 
 use maud::{Markup, html};
-use tributary_render::{Section, Tone, badge, message};
+use tributary_render::Section;
 
 use super::findings::Findings;
 use super::risk::Risk;
+use crate::commands::desk::pages::requests::{explain_state, state_badge};
 use crate::commands::requests::RequestStatus;
 use crate::consent::Requester;
 
@@ -20,7 +21,7 @@ pub(super) struct Summary<'a> {
     /// The purpose, in the requester's words.
     pub(super) purpose: String,
     /// What else the request declares about its purpose. May be empty.
-    pub(super) declarations: String,
+    pub(super) declarations: Markup,
     pub(super) computation: String,
     pub(super) columns: String,
     pub(super) budget: String,
@@ -29,7 +30,7 @@ pub(super) struct Summary<'a> {
     pub(super) leaves: String,
     /// Whether the sums have no noise, so that they can show a record although none is sent.
     pub(super) is_exact: bool,
-    /// The sections on the agency's own texts. May be empty.
+    /// The sections on a study's jobs and on the agency's own texts. May be empty.
     pub(super) texts: Markup,
 }
 
@@ -58,7 +59,7 @@ impl Summary<'_> {
                         h2.unseen { "Summary" }
                         dl {
                             dt { "Who" } dd { (self.who()) }
-                            dt { "Why" } dd { (clipped(&self.purpose, room)) (note(&self.declarations)) }
+                            dt { "Why" } dd { (clipped(&self.purpose, room)) @if !self.declarations.0.is_empty() { p.note { (self.declarations) } } }
                             dt { "Computes" } dd { (clipped(&self.computation, room + unused)) }
                             dt { "Columns" } dd { (clipped(&self.columns, room * 3 / 4)) }
                             dt { "Budget" } dd { (self.budget) }
@@ -100,17 +101,11 @@ impl Summary<'_> {
 
 /// Renders the line below the title: the state, the kind of request, and the reason for the state.
 fn standing(status: &RequestStatus) -> Markup {
-    let (tone, state) = match status.state {
-        "waits" => (Tone::Waiting, "awaiting decision"),
-        "approved" => (Tone::Success, "approved"),
-        "over" => (Tone::Plain, "ended"),
-        other => (Tone::Failure, other),
-    };
     let day = status.first_seen.get(..10).unwrap_or(&status.first_seen);
     html! {
         p.standing {
-            (badge(tone, state)) " A " (status.kind) " on " strong { (status.dataset) } ", received on " (day) ": "
-            (message(&status.why))
+            (state_badge(status)) " A " (status.kind) " on " strong { (status.dataset) } ", received on " (day) ": "
+            (explain_state(status))
         }
     }
 }

@@ -7,6 +7,8 @@
 //! A request to join a project is sent to agencies as a special `Study`, called a *charter*. A project has one charter
 //! per dataset. By approving a charter, an agency joins the project with that dataset.
 
+pub mod review;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_ledger::canonical_json;

@@ -32,6 +32,24 @@ pub enum ReviewReason {
     FreeText,
 }
 
+impl ReviewReason {
+    /// Describes the property to the job's submitter. The [`Display`](fmt::Display) text addresses a data steward.
+    #[must_use]
+    pub fn describe_for_submitter(self) -> String {
+        match self {
+            Self::AgencyEffects => "the result has an estimate for each agency".to_owned(),
+            Self::AgencyNames => {
+                "the model's documents name the agencies (`name_agencies`)".to_owned()
+            }
+            Self::FreeText => {
+                "the job's purpose names an agency, or its model card has text of your own"
+                    .to_owned()
+            }
+            _ => self.to_string(),
+        }
+    }
+}
+
 impl fmt::Display for ReviewReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -54,16 +72,8 @@ impl fmt::Display for ReviewReason {
     }
 }
 
-/// Returns the first property of a job that requires review. `is_network_approved` states that the policy's automatic
+/// Returns all properties of a job that require review. `is_network_approved` states that the policy's automatic
 /// approval or the study's approval also covers the job's custom network.
-pub(super) fn find_review_reason(
-    spec: &JobSpec,
-    is_network_approved: bool,
-) -> Option<ReviewReason> {
-    review_reasons(spec, is_network_approved).next()
-}
-
-/// Returns all properties of a job that require review. `is_network_approved` is as in `find_review_reason`.
 pub fn review_reasons(
     spec: &JobSpec,
     is_network_approved: bool,
@@ -74,8 +84,8 @@ pub fn review_reasons(
         name: _,
         // Free text that affects no computation. It needs review only if it mentions agencies.
         description,
-        // Bounded by the list of agencies whose public keys this node has pinned, and by the policy's minimum number of
-        // agencies in a sum.
+        // Bounded by the list of agencies whose public keys this node has pinned, by the policy's minimum number of
+        // agencies in a sum and, for automatic approval, by the dataset's standing set.
         agencies,
         // Must be the study's dataset or one that the policy lists.
         dataset: _,
@@ -163,13 +173,9 @@ fn has_word(text: &str, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::groups;
-    use crate::fixtures::queries::QUERY_JOB;
-
-    const GUIDE: &str = include_str!("../../../../docs/reference/node/approvals.md");
 
     #[test]
-    fn description_that_mentions_an_agency_requires_review() {
+    fn a_name_matches_as_a_whole_word_in_any_case() {
         for (text, expected) in [
             ("Endorsed by NIH, va and doe.", true),
             ("Private data.", false),
@@ -180,41 +186,5 @@ mod tests {
         ] {
             assert_eq!(has_word(text, "va"), expected, "{text}");
         }
-        let mut spec = JobSpec::from_toml(&groups::job("")).unwrap();
-        assert!(find_review_reason(&spec, true).is_none());
-        (spec.agencies[0], spec.description) = ("nih".into(), "Approved by the NIH.".into());
-        assert_eq!(find_review_reason(&spec, true), Some(ReviewReason::FreeText));
-    }
-
-    #[test]
-    fn bounds_from_a_table_require_review() {
-        let mut spec = JobSpec::from_toml(&groups::job("")).unwrap();
-        spec.data.bounds_from = BoundsFrom::Table;
-        assert_eq!(find_review_reason(&spec, true), Some(ReviewReason::TableBounds));
-    }
-
-    #[test]
-    fn the_guide_names_every_field_of_a_job() {
-        let repair_section =
-            "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
-        let training_job = groups::job("") + repair_section + "\n[card]\nlimits = \"none\"\n";
-        for job in [training_job, QUERY_JOB.to_owned()] {
-            let mut spec = JobSpec::from_toml(&job).unwrap();
-            (spec.study, spec.project) = (Some("77".repeat(32)), Some("cardio".to_owned()));
-            let fields = serde_json::to_value(&spec).unwrap();
-            for field in fields.as_object().unwrap().keys() {
-                assert!(GUIDE.contains(&format!("| `{field}` |")), "{field}");
-            }
-        }
-    }
-
-    #[test]
-    fn analysis_without_noise_requires_review() {
-        let mut spec = JobSpec::from_toml(QUERY_JOB).unwrap();
-        let summary = r#"{"summary": {"characteristics": [{"number": {"column": "x", "min": 0.0, "max": 10.0}}]}}"#;
-        spec.query.as_mut().unwrap().analysis = Some(serde_json::from_str(summary).unwrap());
-        assert_eq!(find_review_reason(&spec, true), None);
-        spec.query.as_mut().unwrap().noise_multiplier = 0.0;
-        assert_eq!(find_review_reason(&spec, true), Some(ReviewReason::ExactAnalysis));
     }
 }
