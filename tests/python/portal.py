@@ -142,10 +142,10 @@ class Walk:
         self.ada.press("Run a query under this study")
         self.ada.fill({"Query": "SELECT hour, AVG(layte) FROM flights GROUP BY hour"})
         self.ada.press("Preview cost")
-        self.ada.reads("Invalid value: line 1, column 18")
+        self.ada.reads("line 1, column 18")
         self.ada.fill({"Query": "SELECT hour, AVG(late), COUNT(*) FROM flights GROUP BY hour"})
         self.ada.press("Preview cost")
-        self.ada.reads("Cost to each agency", "of a reference budget of epsilon 4")
+        self.ada.reads("Cost to each agency: epsilon 0.", "In the study, ")
         self.picture("portal-ask", self.ada)
         self.ada.press("Run query at 5 agencies")
         self.ada.waits_for("95 % interval of AVG(late)", reload=False)
@@ -252,10 +252,12 @@ class Walk:
             found = person.page.get_by_role("navigation").get_by_role("link").all_inner_texts()
             assert found == sections, f"{member}: {found}"
             for path in EVERYWHERE:
-                assert person.go(path.format(job=self.job)) == 200, f"{member}: {path}"
+                expected = 403 if member.startswith("researcher") and path == "/models/{job}" else 200
+                assert person.go(path.format(job=self.job)) == expected, f"{member}: {path}"
             for path in FOR_SOME:
                 answer = person.page.request.get(person.site + path.format(job=self.job))
-                expected = 403 if member.startswith("auditor") else 200
+                is_foreign = member.startswith("researcher") and "{job}" in path
+                expected = 403 if member.startswith("auditor") or is_foreign else 200
                 assert answer.status == expected, f"{member}: {path} {answer.status}"
         joe = self.enter("researcher/joe")
         self.aggregator("role", "revoke", "researcher/joe")

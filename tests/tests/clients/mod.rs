@@ -5,6 +5,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+mod private_files;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

@@ -88,6 +88,7 @@ pub(super) fn job_of(output: &str) -> String {
 fn agencies_answer_a_query_and_are_charged_once() {
     let agencies = ["north", "east", "south", "west", "isle", "wary"];
     let mut federation = Federation::enrolled(&agencies);
+    let keys = Vec::from_iter(federation.nodes.iter().map(Node::require_approval));
     federation.nodes.iter().for_each(|node| prepare(node, node.agency() != "wary"));
     federation.serve_nodes();
     let root = federation.root().to_owned();
@@ -113,7 +114,29 @@ fn agencies_answer_a_query_and_are_charged_once() {
         "--plan must not spend budget"
     );
 
-    let first = run_query(&["--format", "json"]);
+    // Without the agency that refuses, the others are not the standing set until their stewards say so.
+    let first = std::thread::scope(|scope| {
+        let query = scope.spawn(|| run_query(&["--format", "json"]));
+        for (node, key) in federation.nodes.iter().zip(&keys).take(5) {
+            let hash = node.wait_for_request();
+            expect_words(
+                "request",
+                &node.call(&["study", "show", &hash]).ok(),
+                &["leaves out wary"],
+            );
+            assert!(node.charges().is_empty());
+            node.call(&[
+                "study",
+                "approve",
+                &hash,
+                "--key",
+                key.to_str().unwrap(),
+                "--standing-set",
+            ])
+            .ok();
+        }
+        query.join().unwrap()
+    });
     let refused = "wary: it refuses (policy-operation";
     let (output, json) = (first.stderr.clone(), first.ok());
     expect_words("query", &output, &["asking 6 agencies", refused, "asking 5 agencies"]);
@@ -141,11 +164,13 @@ fn agencies_answer_a_query_and_are_charged_once() {
     }
     verify(&federation.export(&job));
 
-    // A repeated query gets the answer that the aggregator has stored, even if another user repeats it.
+    // The stored answer goes only to its submitter, who has to choose it because it may be outdated.
     let bob = person(&federation.aggregator, &root, "researcher", "bob");
-    let cached = call_with_identity(&bob, &["query", "--format", "json", QUERY]);
-    expect_words("again", &cached.stderr, &[&job, "the stored answer", "--again"]);
-    assert_eq!(cached.ok(), json);
+    call_with_identity(&bob, &["query", "--job", &job]).refused(&["go only to researcher/ada"]);
+    let repeated = run_query(&["--format", "json"]);
+    assert_eq!(repeated.stdout, "");
+    repeated.refused(&[&format!("--job {job}"), "--again"]);
+    assert_eq!(call_with_identity(&ada, &["query", "--job", &job, "--format", "json"]).ok(), json);
     let fetched_by_id = federation.aggregator.call(&["query", "--job", &job, "--format", "json"]);
     assert_eq!(fetched_by_id.ok(), json);
     assert!(federation.nodes.iter().all(|node| node.charges().len() <= 1));
@@ -160,6 +185,64 @@ fn agencies_answer_a_query_and_are_charged_once() {
     let report: Value = serde_json::from_str(&report).unwrap();
     assert!((0.299..=0.3).contains(&report["epsilon"].as_f64().unwrap()), "{report}");
     run_query(&["--epsilon", "none"]).refused(&["no agency answers a query without noise"]);
+}
+
+#[test]
+fn no_query_singles_out_an_agency_without_a_data_steward() {
+    let mut federation = Federation::enrolled(&["north", "east", "south", "west", "isle", "far"]);
+    for node in &federation.nodes {
+        node.require_approval();
+        prepare(node, true);
+        node.edit("policy.toml", |policy| format!("publish_limits = true\n{policy}"));
+    }
+    federation.serve_nodes();
+    let query = |federation: &Federation, options: &[&str]| {
+        federation.aggregator.call(&[&["query", QUERY], options].concat())
+    };
+    eventually("every agency is available for queries", SHORT_TIMEOUT, || {
+        let Outcome { code, stderr, .. } = query(&federation, &["--plan"]);
+        if code == Some(0) && !stderr.contains("without") { Ok(()) } else { Err(stderr) }
+    });
+    let waits_without_far = |reason: &str, charges: usize| {
+        std::thread::scope(|scope| {
+            let asked = scope.spawn(|| query(&federation, &["--without", "far", "--again"]));
+            for node in &federation.nodes[..5] {
+                node.wait_for_request();
+                expect_words(
+                    "study list",
+                    &node.call(&["study", "list", "--json"]).ok(),
+                    &[reason],
+                );
+                assert_eq!(node.charges().len(), charges);
+            }
+            for node in &federation.nodes[..5] {
+                // The first denial may already have ended the job here.
+                let list = node.call(&["study", "list", "--json"]).ok();
+                let requests: Vec<Value> = serde_json::from_str(&list).unwrap();
+                for request in requests.iter().filter(|request| request["state"] == "waits") {
+                    node.call(&[
+                        "study",
+                        "deny",
+                        request["job"].as_str().unwrap(),
+                        "--reason",
+                        "no",
+                    ]);
+                }
+            }
+            assert_ne!(asked.join().unwrap().code, Some(0));
+        });
+    };
+    // A researcher's choice of agencies does not become the first set, and the first full query needs no steward.
+    waits_without_far("no standing set", 0);
+    query(&federation, &[]).ok();
+    federation.nodes.iter().for_each(|node| _ = node.settled_budget("toy"));
+    waits_without_far("leaves out far", 1);
+
+    federation.node("far").kill();
+    eventually("a query needs the absent agency", SHORT_TIMEOUT, || {
+        let Outcome { stderr, .. } = query(&federation, &["--plan", "--again"]);
+        if stderr.contains("only if all of them are in the sum") { Ok(()) } else { Err(stderr) }
+    });
 }
 
 #[test]

@@ -41,6 +41,12 @@ fn every_kind_of_request_fits_the_first_screen_of_the_desk() {
     walk_through_showcase("web/review.py");
 }
 
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn portal_and_desk_keep_typed_work_and_ask_before_they_act() {
+    walk_through_showcase("web/kept_work.py");
+}
+
 /// Runs a script, named by its path below `tests/python`, against a federation of five agencies with the flights data.
 pub fn walk_through_showcase(script: &str) {
     let Some(browser_driver) = walk::prepare() else { return };

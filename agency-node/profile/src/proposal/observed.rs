@@ -70,4 +70,21 @@ impl Profile {
         }
         card
     }
+
+    /// Removes the categories that few cells have from a proposed card, because such a value may name a person. Only texts
+    /// are counted, so numbers and dates stay in a list only if it is short.
+    #[must_use]
+    pub fn without_rare_values(&self, mut card: ColumnCard) -> ColumnCard {
+        const MIN_CELLS: u64 = 10;
+        let Some(category) = card.category.take() else { return card };
+        let is_short = category.values.len() <= FEW_NUMBERS;
+        let is_common =
+            |value: &&String| self.words.get(*value).map_or(is_short, |cells| *cells >= MIN_CELLS);
+        let mut common = Vec::from_iter(category.values.iter().filter(is_common).cloned());
+        if common.len() == category.values.len() {
+            return ColumnCard { category: Some(category), ..card };
+        }
+        common.push("(other)".to_owned());
+        ColumnCard { category: Some(CategoryCard::from_values(common)), event: None, ..card }
+    }
 }

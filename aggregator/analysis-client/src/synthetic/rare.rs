@@ -110,3 +110,52 @@ fn merge_equal_cells(cells: &mut Vec<WeightedCell>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hide_in(
+        card: &str,
+        categories: &[&str],
+        cells: &[(CellValue, f64)],
+    ) -> (Column, Vec<WeightedCell>) {
+        let categories = categories.iter().map(|value| (*value).to_owned()).collect();
+        let card = Some(crate::descriptive::testing::column("c", card).card);
+        let mut column = Column { name: "c".to_owned(), is_date: false, categories, card };
+        let cells = cells.iter().map(|&(value, weight)| WeightedCell { value, weight }).collect();
+        let mut binned = BinnedColumn { decimals: None, bins: vec![cells] };
+        // One bin of four cells, so the noise of a cell is 5, and the threshold 27.
+        hide(
+            &mut column,
+            &mut binned,
+            &CountTable { columns: vec![0], counts: vec![0.0], noise: 10.0 },
+            1.0,
+        );
+        (column, binned.bins.remove(0))
+    }
+
+    #[test]
+    fn categories_that_noise_could_explain_become_one() {
+        use CellValue::Category;
+        let card = "category.values = ['Ann', 'Firm', 'Bo']";
+        let cells = [(Category(0), 26.0), (Category(1), 28.0), (Category(2), 1.0)];
+        let (column, cells) = hide_in(card, &["Ann", "Firm", "Bo"], &cells);
+        assert_eq!(column.categories, ["Firm", OTHER]);
+        assert_eq!(column.card.unwrap().category.unwrap().values, ["Firm", OTHER]);
+        let cells = Vec::from_iter(cells.iter().map(|cell| (cell.value, cell.weight)));
+        assert_eq!(cells, [(Category(1), 27.0), (Category(0), 28.0)]);
+    }
+
+    #[test]
+    fn a_rare_number_becomes_a_range() {
+        use CellValue::Range;
+        let card = "number = { min = 0, max = 2000, values = [0, 10, 1234] }";
+        let cells =
+            [(Range(0.0, 0.0), 90.0), (Range(10.0, 10.0), 90.0), (Range(1234.0, 1234.0), 2.0)];
+        let (column, cells) = hide_in(card, &[], &cells);
+        assert!(column.card.unwrap().number.unwrap().values.is_empty());
+        let values = Vec::from_iter(cells.iter().map(|cell| cell.value));
+        assert_eq!(values, [Range(0.0, 0.0), Range(10.0, 10.0), Range(1200.0, 1300.0)]);
+    }
+}

@@ -8,6 +8,23 @@ use tributary_daemon::database;
 use super::*;
 use crate::{CertifiedState, Commit, JobState, schema};
 
+#[cfg(unix)]
+#[tokio::test]
+async fn only_the_owner_can_read_a_new_or_an_existing_database() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let dir = tempfile::tempdir().unwrap();
+    let files = ["a.db", "a.db-wal", "a.db-shm"].map(|name| dir.path().join(name));
+    let modes =
+        || files.each_ref().map(|file| file.metadata().unwrap().permissions().mode() & 0o777);
+    let _open = Store::open(&files[0]).await.unwrap();
+    assert_eq!(modes(), [0o600; 3]);
+    for file in &files {
+        std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o644)).unwrap();
+    }
+    Store::open(&files[0]).await.unwrap();
+    assert_eq!(modes(), [0o600; 3]);
+}
+
 #[tokio::test]
 async fn large_value_is_split_and_replacement_leaves_no_stale_pieces() {
     let dir = tempfile::tempdir().unwrap();

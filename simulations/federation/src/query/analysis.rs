@@ -96,6 +96,7 @@ impl LocalFiles {
         let is_rehearsal = question.options.epsilon().is_some() && tables.are_fully_described();
         let drops_levels = !is_rehearsal && !question.request.needs_long_lists();
         let mut described = tables.describe(&ColumnRequest {
+            omits_rare_values: !question.request.needs_rounds(),
             columns: &columns,
             lists: Some(DistinctLimits::CARD),
             settings: &self.files,

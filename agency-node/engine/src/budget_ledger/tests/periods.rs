@@ -105,6 +105,15 @@ fn a_job_is_charged_to_all_its_periods_or_to_none() {
 }
 
 #[test]
+fn a_change_to_persons_charges_every_period_as_much_as_the_most_used() {
+    let mut node = Node::divided("..2023 2024 2025");
+    node.run("d", "a", "2025").unwrap();
+    assert_eq!(node.tenths(), [0, 0, 6]);
+    node.write(|ledger, at, key| ledger.change_unit("d", ProtectedUnit::Person, at, key)).unwrap();
+    assert_eq!(node.tenths(), [6, 6, 6]);
+}
+
+#[test]
 fn a_period_inherits_the_charges_made_since_it_began() {
     // The second time is in 2027 in New Zealand.
     for (charged, expected) in [

@@ -189,6 +189,9 @@ async fn migration_from_an_old_schema_preserves_all_data() {
     }
     pool.close().await;
     let storage = Storage::open(dir.path()).await.unwrap();
+    assert_eq!(Vec::from_iter(storage.unasked_units().await.unwrap()), ["d"]);
+    storage.settle_unit("d").await.unwrap();
+    assert!(storage.unasked_units().await.unwrap().is_empty());
     assert_eq!(storage.ledger_entries().await.unwrap(), [entry(0)]);
     assert_eq!(storage.datasets().await.unwrap()[0].declared_records, 9);
     let job = storage.open_jobs().await.unwrap().remove(0);
