@@ -166,6 +166,9 @@ pub async fn preview(
     }
     Box::pin(predecessor::pin_compared(view, &mut written)).await?;
     let base_job = base::resolve_stages(store, &mut written).await?;
+    if let Some(base_job) = &base_job {
+        find_model_job(view, &base_job.id).await?;
+    }
     releases::check_not_recalled(store, parent.as_ref(), Some(&written.outline())).await?;
     written.from_round = match from_job {
         Some(id) => store.summed_rounds(id).await?.last().map(|round| round + 1),

@@ -373,7 +373,7 @@ impl BudgetAccount {
         Ok(())
     }
 
-    /// Raises the spending to at least that of another account of the same budget.
+    /// Raises the spending to at least that of another account of the same budget: in total, per study and per year.
     pub(super) fn spend_as_much_as(&mut self, other: &Self) {
         self.settled = self.settled.max(other.settled);
         self.settled_delta = DeltaCost {
@@ -382,6 +382,19 @@ impl BudgetAccount {
         };
         self.unprotected.extend(other.unprotected.iter().cloned());
         self.spent_per_record |= other.spent_per_record;
+        let known: BTreeSet<String> =
+            self.history.iter().map(|charge| charge.job.clone()).collect();
+        self.history
+            .extend(other.history.iter().filter(|charge| !known.contains(&charge.job)).cloned());
+        for (job, cost) in &other.gaussian_by_job {
+            let own = self.gaussian_by_job.entry(job.clone()).or_default();
+            *own = own.max(*cost);
+        }
+        for (study, spent) in &other.studies {
+            let own = self.studies.entry(study.clone()).or_default();
+            *own = own.max(*spent);
+        }
+        self.by_steward.extend(other.by_steward.iter().cloned());
     }
 
     /// Returns whether spending with this unit may be added from another ledger of the agency.

@@ -252,12 +252,11 @@ impl BudgetLedger {
         }
         let mut changed: Vec<_> = self.accounts_for(dataset, &[]).into_iter().cloned().collect();
         changed.iter_mut().try_for_each(|account| account.change_unit(dataset, unit))?;
-        // A person's rows may have been read in any open period, but the person now belongs to only one. The first account
-        // is the undivided one, from which the periods have inherited.
-        if let Some((_, periods)) = changed.split_first_mut() {
-            for other in periods.to_vec() {
-                periods.iter_mut().for_each(|account| account.spend_as_much_as(&other));
-            }
+        // A person's rows may have been read in any open period, but the person now belongs to only one, which may be opened
+        // later. The first account is the undivided one, from which such a period inherits.
+        let periods = changed.get(1..).unwrap_or_default().to_vec();
+        for period in &periods {
+            changed.iter_mut().for_each(|account| account.spend_as_much_as(period));
         }
         self.accounts.extend(self.account_names(dataset, &[]).into_iter().zip(changed));
         self.fixed_dates.retain(|other| !dated.contains(other));

@@ -52,9 +52,15 @@ pub(super) fn find_objection(consent: &Consent, case: &JobCase<'_>) -> Option<St
             case.spec.agencies.len()
         ));
     }
+    // Each agency would read its own open periods, so a second job on the common ones would isolate the rest.
+    if case.has_periods && case.spec.periods.is_empty() {
+        return Some(
+            "the job names no periods, so its agencies may read different ones".to_owned(),
+        );
+    }
     if !consent.standing_sets.contains_key(&case.spec.dataset) {
         return Some(format!(
-            "the job leaves out agencies that offer {}, which has no standing set of agencies yet",
+            "{} has no standing set of agencies yet, and only a data steward can make those of this job that set",
             case.spec.dataset
         ));
     }

@@ -75,7 +75,11 @@ impl VisibleLimits {
             return Some(serde_json::json!({ COLLUDERS_KEY: count }).to_string().into_bytes());
         };
         if let Some(automatic) = &mut limits.automatic {
-            automatic.agencies.retain(|member| visible.contains_key(member));
+            // A member that no longer offers the dataset stays listed, because the node still requires it.
+            let may_hide = |member: &str| {
+                self.unseen_projects.iter().any(|project| project.covers(member, dataset))
+            };
+            automatic.agencies.retain(|member| visible.contains_key(member) || !may_hide(member));
         }
         if let Some(Budget { remaining, .. }) = &mut limits.budget {
             // The limits do not say which datasets share a budget, so assume that a shared budget may be spent through

@@ -200,7 +200,9 @@ pub async fn prepare_without<B: QueryBackend>(
             _ => break,
         }
     }
-    Ok(PreparedQuery { standing_set, ..prepared })
+    let prepared = PreparedQuery { standing_set, ..prepared };
+    prepared.check_common_periods(catalogue).map_err(|error| QueryError::Query(error.into()))?;
+    Ok(prepared)
 }
 
 /// Decides what [`submit_or_reuse`] would do, without submitting anything. If an earlier job is reused, the agencies

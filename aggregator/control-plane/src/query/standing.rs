@@ -1,9 +1,10 @@
 //! Keeps a small query to the agencies' standing set, unless the researcher has chosen its agencies. Over any other set,
 //! the query would wait for a data steward at every agency, which nobody has asked for.
 
-use tributary_daemon::process::CodedError;
+use tributary_daemon::process::{CodedError, ErrorCode};
 
 use super::PreparedQuery;
+use crate::catalogue::{Entry, periods};
 use crate::planning::selection::OmittedAgency;
 use crate::planning::selection::standing::StandingSet;
 
@@ -32,6 +33,26 @@ impl PreparedQuery {
             reasons.join("\n  "),
             names.join(", ")
         )))
+    }
+
+    /// Fails if the query would be approved automatically, except that its agencies have different open periods.
+    pub(super) fn check_common_periods(&self, catalogue: &[Entry]) -> Result<(), CodedError> {
+        let connected = self.connected_agencies();
+        let is_small =
+            |set: &StandingSet| self.plan(&connected).is_ok_and(|plan| set.covers(&plan));
+        if !self.periods.is_empty() || !self.standing_set.as_ref().is_some_and(is_small) {
+            return Ok(());
+        }
+        let asked = catalogue.iter().filter(|entry| {
+            entry.report.dataset.as_str() == self.dataset
+                && connected.iter().any(|name| name == entry.agency())
+        });
+        periods::difference_warning(asked).map_or(Ok(()), |difference| {
+            Err(ErrorCode::Refused.error(format!(
+                "the agencies approve a query automatically only if all of them read the same periods. {difference}, or \
+                 use a study. Nothing was charged"
+            )))
+        })
     }
 
     /// Whether an agency may want to approve the query automatically, for which every sum must have all agencies.

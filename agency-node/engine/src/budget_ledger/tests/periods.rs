@@ -106,11 +106,19 @@ fn a_job_is_charged_to_all_its_periods_or_to_none() {
 
 #[test]
 fn a_change_to_persons_charges_every_period_as_much_as_the_most_used() {
-    let mut node = Node::divided("..2023 2024 2025");
+    let mut node = Node::divided("2024 2025");
     node.run("d", "a", "2025").unwrap();
-    assert_eq!(node.tenths(), [0, 0, 6]);
+    assert_eq!(node.tenths(), [0, 6]);
     node.write(|ledger, at, key| ledger.change_unit("d", ProtectedUnit::Person, at, key)).unwrap();
-    assert_eq!(node.tenths(), [6, 6, 6]);
+    assert_eq!(node.tenths(), [6, 6]);
+    // A person who was first seen in an earlier period may have had rows in 2025. One of a later year has not.
+    node.now = "2027-06-01T00:00:00Z";
+    node.open("..2023 2027").unwrap();
+    assert_eq!(node.tenths(), [6, 6, 6, 0]);
+    let ledger = node.ledger();
+    let is_marked =
+        ledger.period_accounts("d").into_iter().map(|(_, it)| it.status().spent_per_record);
+    assert_eq!(Vec::from_iter(is_marked), [true, true, true, false]);
 }
 
 #[test]

@@ -40,6 +40,8 @@ pub struct JobCase<'a> {
     pub colluders: u16,
     /// Whether every sum of the job must include all of its agencies.
     pub needs_all_agencies: bool,
+    /// Whether the dataset is divided into periods at this node.
+    pub has_periods: bool,
     /// Whether this node has already accepted the job and reserved its budget.
     pub is_admitted: bool,
     /// The hash of the job whose model this job trains further, hex.

@@ -71,6 +71,7 @@ impl ApprovalFixture {
             (|| self.version.clone().map_err(VersionError::Unreadable), || self.yearly_epsilon);
         let case = JobCase {
             needs_all_agencies: true,
+            has_periods: false,
             agency: "a",
             job,
             spec: &self.spec,

@@ -96,6 +96,7 @@ impl StudyFixture {
     fn verdict(&self) -> Verdict {
         let case = JobCase {
             needs_all_agencies: true,
+            has_periods: false,
             agency: "a",
             job: "j",
             spec: &self.spec,

@@ -30,6 +30,12 @@ impl Engine {
             return;
         }
         let (dataset, agencies) = (spec.dataset.clone(), standing::agencies_of(spec));
+        // Datasets that share a budget may have the same records, so two sets would allow the same subtraction.
+        let budget = self.ledger.account_name(&dataset);
+        let mut sets = self.consent.standing_sets.iter();
+        if sets.any(|(other, set)| self.ledger.account_name(other) == budget && *set != agencies) {
+            return;
+        }
         self.consent.standing_sets.insert(dataset.clone(), agencies.clone());
         let event = Event::StandingSet {
             dataset: dataset.clone(),

@@ -125,6 +125,7 @@ impl Engine {
             rounds: job.plan().rounds_to_permit(),
             colluders: job.plan().thresholds.corrupt,
             needs_all_agencies: standing::needs_all_agencies(job),
+            has_periods: self.ledger.date_rule(&spec.dataset).is_some(),
             is_admitted: self.ledger.has_reservation(&spec.dataset, &hash),
             predecessor: job.manifest().start.as_ref().map(|start| start.job.as_str()),
             yearly_epsilon: &yearly_epsilon,

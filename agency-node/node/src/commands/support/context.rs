@@ -224,6 +224,7 @@ impl CommandContext {
             rounds: plan.rounds_to_permit(),
             colluders: plan.thresholds.corrupt,
             needs_all_agencies: standing::needs_all_agencies(job),
+            has_periods: self.ledger.date_rule(&spec.dataset).is_some(),
             study: self.ledger.study_of(&hash, spec),
             is_admitted: self.ledger.has_reservation(&spec.dataset, &hash),
             predecessor: job.manifest().start.as_ref().map(|start| start.job.as_str()),

@@ -10,6 +10,7 @@ use super::{ExportEntry, LineageReport, dataset, find_by_hash, load_cached};
 use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::models::releases;
+use crate::studies::check_results;
 use crate::view::View;
 
 /// Limits concurrent lineage requests, each of which may read whole job logs, so that rounds in progress get enough
@@ -27,9 +28,11 @@ const MAX_REPORT_BYTES: usize = MAX_MESSAGE_BYTES - 1024;
 pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, OperationError> {
     let store = view.store();
     let json = match subject {
-        LineageSubject::Job(id) => serde_json::to_string(
-            &load_report(store, releases::resolve_job(view, id.as_str()).await?).await?,
-        ),
+        LineageSubject::Job(id) => {
+            let job = releases::resolve_job(view, id.as_str()).await?;
+            check_results(view, &job).await?;
+            serde_json::to_string(&load_report(store, job).await?)
+        }
         LineageSubject::JobHash(hash) => {
             let hash = hex::encode(hash);
             let job = find_by_hash(view, &hash).await?.ok_or_else(|| {
@@ -38,6 +41,7 @@ pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, Ope
                     format!("no job with the hash {hash}: it may have run at another aggregator"),
                 )
             })?;
+            check_results(view, &job).await?;
             serde_json::to_string(&load_report(store, job).await?)
         }
         LineageSubject::Dataset(agency, dataset) => {

@@ -1,7 +1,7 @@
 //! What the aggregator and its clients know of standing sets, the only agencies with which a node approves jobs on a
 //! dataset automatically. Each node keeps and enforces its own set.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_catalogue::AutomaticLimits;
 use tributary_job::spec::SecureAggregationSpec;
@@ -23,17 +23,23 @@ pub struct StandingSet {
 }
 
 impl StandingSet {
-    /// Returns the set on which the `entries` of one dataset agree, if there is one.
+    /// Returns a set on which all of its members agree, according to the `entries` of one dataset.
     pub fn find(entries: &[&Entry]) -> Option<Self> {
-        let published =
-            entries.iter().filter_map(|entry| Some((entry.agency(), entry.limits()?.automatic?)));
-        let published: Vec<(&str, AutomaticLimits)> = published.collect();
-        let fixed = published.iter().map(|(_, limits)| &limits.agencies);
-        let mut fixed: BTreeSet<_> = fixed.filter(|agencies| !agencies.is_empty()).collect();
-        let agencies = fixed.pop_first().cloned().unwrap_or_else(|| find_holders(entries));
-        let members = published.iter().filter(|(agency, _)| agencies.contains(*agency));
-        let limits: Vec<_> = members.map(|(_, limits)| limits.clone()).collect();
-        (fixed.is_empty() && limits.len() == agencies.len()).then_some(Self { agencies, limits })
+        let published: BTreeMap<&str, AutomaticLimits> = published_limits(entries).collect();
+        let agreed_on = |agencies: &BTreeSet<String>| {
+            let accepts =
+                |own: &&AutomaticLimits| own.agencies.is_empty() || own.agencies == *agencies;
+            let members =
+                agencies.iter().map(|name| published.get(name.as_str()).filter(accepts).cloned());
+            Some(Self { agencies: agencies.clone(), limits: members.collect::<Option<_>>()? })
+        };
+        let fixed = published.values().map(|limits| &limits.agencies);
+        let fixed = Vec::from_iter(fixed.filter(|agencies| !agencies.is_empty()));
+        if fixed.is_empty() {
+            agreed_on(&find_holders(entries))
+        } else {
+            fixed.into_iter().find_map(agreed_on)
+        }
     }
 
     /// Whether all of the set's agencies approve a job of this size automatically.
@@ -74,7 +80,16 @@ pub fn require_all_if_automatic(
 /// If the store cannot be read.
 pub async fn has_all_holders(store: &Store, spec: &JobSpec) -> Result<bool, OperationError> {
     let entries = catalogue::dataset_entries(&View::unrestricted(store), &spec.dataset).await?;
-    Ok(find_holders(&Vec::from_iter(&entries)) == spec.agencies.iter().cloned().collect())
+    let (entries, agencies) =
+        (Vec::from_iter(&entries), BTreeSet::from_iter(spec.agencies.iter().cloned()));
+    // A newcomer must not take a set from a job that the other agencies' stewards may deny.
+    let has_other_set = published_limits(&entries)
+        .any(|(_, own)| !own.agencies.is_empty() && own.agencies != agencies);
+    Ok(!has_other_set && find_holders(&entries) == agencies)
+}
+
+fn published_limits<'a>(entries: &[&'a Entry]) -> impl Iterator<Item = (&'a str, AutomaticLimits)> {
+    entries.iter().filter_map(|entry| Some((entry.agency(), entry.limits()?.automatic?)))
 }
 
 /// Returns the largest group that trusts each other. An agency without a card answers no query, so it counts only if no
