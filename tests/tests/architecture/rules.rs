@@ -198,6 +198,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-decisions",
             "tributary-profile",
             "tributary-data",
+            "tributary-files",
             "tributary-job",
             "tributary-messages",
             "tributary-model-files",

@@ -61,6 +61,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("no network, no other programs", "a trainer's status, whose words the released trainers fix"),
     (" required agencies ", "output that the chaos harness checks, and fails without"),
     ("its node has disconnected", "output that the chaos harness checks, and fails without"),
+    ("tributary node ", "the name of the program, with which its commands begin"),
     (" years", "part of a table's cell, as in `90+ years`"),
     ("tensor file", "a label passed to `Assets::find`, which is not a text search"),
     ("base model", "a label passed to `Assets::find`, which is not a text search"),

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use tributary_job::{Job, JobSpec};
 
 use super::Consent;
-use super::judge::JobCase;
 
 /// Returns the agencies of a job as a set.
 pub fn agencies_of(spec: &JobSpec) -> BTreeSet<String> {
@@ -45,24 +44,29 @@ pub fn describe_difference(consent: &Consent, spec: &JobSpec) -> Option<String> 
 }
 
 /// Returns why a job's agencies rule out its automatic approval, if they do.
-pub(super) fn find_objection(consent: &Consent, case: &JobCase<'_>) -> Option<String> {
-    if !case.needs_all_agencies {
+pub(super) fn find_objection(
+    consent: &Consent,
+    spec: &JobSpec,
+    needs_all_agencies: bool,
+    has_periods: bool,
+) -> Option<String> {
+    if !needs_all_agencies {
         return Some(format!(
             "the job's sums may lack an agency, and automatic approval needs secure_aggregation.min_survivors = {}",
-            case.spec.agencies.len()
+            spec.agencies.len()
         ));
     }
     // Each agency would read its own open periods, so a second job on the common ones would isolate the rest.
-    if case.has_periods && case.spec.periods.is_empty() {
+    if has_periods && spec.periods.is_empty() {
         return Some(
             "the job names no periods, so its agencies may read different ones".to_owned(),
         );
     }
-    if !consent.standing_sets.contains_key(&case.spec.dataset) {
+    if !consent.standing_sets.contains_key(&spec.dataset) {
         return Some(format!(
             "{} has no standing set of agencies yet, and only a data steward can make those of this job that set",
-            case.spec.dataset
+            spec.dataset
         ));
     }
-    describe_difference(consent, case.spec)
+    describe_difference(consent, spec)
 }

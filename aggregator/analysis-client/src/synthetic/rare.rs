@@ -5,7 +5,6 @@
 //! rare, because an exact count would reveal the record that tips it over the threshold.
 
 use tributary_analysis_rounds::marginals::{BinnedColumn, CellValue, CountTable, WeightedCell};
-use tributary_catalogue::CategoryCard;
 
 use super::measurement::Column;
 
@@ -66,9 +65,8 @@ fn merge_categories(column: &mut Column, binned: &mut BinnedColumn, threshold: f
         }
         merge_equal_cells(cells);
     }
-    if let Some(card) = &mut column.card {
-        card.category = Some(CategoryCard::from_values(column.categories.clone()));
-    }
+    // The synthetic table's card is then made from the categories.
+    column.card = None;
 }
 
 fn blur_numbers(column: &mut Column, binned: &mut BinnedColumn, threshold: f64) {
@@ -142,7 +140,7 @@ mod tests {
         let cells = [(Category(0), 26.0), (Category(1), 28.0), (Category(2), 1.0)];
         let (column, cells) = hide_in(card, &["Ann", "Firm", "Bo"], &cells);
         assert_eq!(column.categories, ["Firm", OTHER]);
-        assert_eq!(column.card.unwrap().category.unwrap().values, ["Firm", OTHER]);
+        assert_eq!(column.card, None);
         let cells = Vec::from_iter(cells.iter().map(|cell| (cell.value, cell.weight)));
         assert_eq!(cells, [(Category(1), 27.0), (Category(0), 28.0)]);
     }

@@ -19,7 +19,10 @@ impl PreparedQuery {
     }
 
     /// Fails if an agency of the standing set cannot take part.
-    pub(super) fn check_standing_set(&self) -> Result<(), CodedError> {
+    ///
+    /// # Errors
+    /// The message names the agency, and says how to ask without it.
+    pub fn check_standing_set(&self) -> Result<(), CodedError> {
         let Some(set) = self.differing_standing_set() else { return Ok(()) };
         let mut lacking = self.omissions(&self.connected_agencies());
         lacking.retain(|omitted| set.agencies.contains(&omitted.agency));

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub(crate) mod error;
+pub(crate) mod field_labels;
 pub(crate) mod page_content;
 pub(crate) mod sessions;
 pub(crate) mod throttle;

@@ -12,7 +12,7 @@ use tributary_control_plane::error::OperationError;
 pub use tributary_daemon::web::PageContent;
 use tributary_store::{FailureCause, StoreError};
 
-use crate::pages::fields::with_field_labels;
+use super::field_labels::with_field_labels;
 
 /// An error page with the cause and the remedy.
 #[derive(Debug)]

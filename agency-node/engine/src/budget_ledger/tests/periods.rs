@@ -169,7 +169,7 @@ fn no_declaration_or_opening_gives_a_record_a_second_budget() {
     assert!(matches!(node.open("2025-12"), Err(BudgetError::Period(PeriodError::Overlap(..)))));
     assert!(matches!(node.open("2026-07"), Err(BudgetError::Period(PeriodError::NotBegun(_)))));
     node.write(|ledger, at, key| ledger.share("e", "d/..2025", at, key)).unwrap_err();
-    node.write(|ledger, at, key| ledger.change_unit("d", ProtectedUnit::Person, at, key))
+    node.write(|ledger, at, key| ledger.change_unit("d", ProtectedUnit::Window, at, key))
         .unwrap_err();
     node.write(|ledger, at, key| ledger.tighten("d", 2.0, at, key)).unwrap();
     assert_eq!(node.tenths(), [10]);

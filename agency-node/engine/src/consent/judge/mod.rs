@@ -329,7 +329,9 @@ fn find_basis(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict
                 }
             });
         }
-        if let Some(objection) = standing::find_objection(consent, case) {
+        if let Some(objection) =
+            standing::find_objection(consent, case.spec, case.needs_all_agencies, case.has_periods)
+        {
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
             return fallback_verdict
                 .unwrap_or_else(|| Verdict::Pending(format!("{awaited_stewards}; {objection}")));

@@ -33,6 +33,8 @@ struct ApprovalFixture {
     version: Result<String, String>,
     /// The dataset card. `None` selects a default card that shows every column that the job reads.
     card: Option<CardLookup>,
+    needs_all_agencies: bool,
+    has_periods: bool,
 }
 
 fn new_fixture() -> ApprovalFixture {
@@ -41,10 +43,12 @@ fn new_fixture() -> ApprovalFixture {
     let rules =
         Rules { stewards: [steward_entry(JANE), steward_entry("joe")].into(), ..Rules::default() };
     let stewards = BTreeMap::from([(JANE.to_owned(), jane.verifying_key())]);
+    let spec = JobSpec::from_toml(JOB).unwrap();
+    let standing_sets = [(spec.dataset.clone(), standing::agencies_of(&spec))].into();
     ApprovalFixture {
         rules,
-        consent: Consent { stewards, ..Consent::default() },
-        spec: JobSpec::from_toml(JOB).unwrap(),
+        consent: Consent { stewards, standing_sets, ..Consent::default() },
+        spec,
         graphs: None,
         releases: vec![Operation::Statistics, Operation::Training],
         jane,
@@ -52,6 +56,8 @@ fn new_fixture() -> ApprovalFixture {
         yearly_epsilon: Some(2.0),
         version: Ok("v1".to_owned()),
         card: None,
+        needs_all_agencies: true,
+        has_periods: false,
     }
 }
 
@@ -70,8 +76,8 @@ impl ApprovalFixture {
         let (version, yearly_epsilon) =
             (|| self.version.clone().map_err(VersionError::Unreadable), || self.yearly_epsilon);
         let case = JobCase {
-            needs_all_agencies: true,
-            has_periods: false,
+            needs_all_agencies: self.needs_all_agencies,
+            has_periods: self.has_periods,
             agency: "a",
             job,
             spec: &self.spec,
@@ -340,6 +346,26 @@ fn automatic_approval_stops_at_its_yearly_epsilon_limit() {
         "{}",
         fixture.pending_reason()
     );
+}
+
+#[test]
+fn automatic_approval_needs_the_whole_standing_set_and_named_periods() {
+    let verdict = |change: fn(&mut ApprovalFixture)| {
+        let mut fixture = new_fixture();
+        fixture.rules.auto = Some(automatic_bounds());
+        change(&mut fixture);
+        format!("{:?}", fixture.verdict())
+    };
+    assert_eq!(verdict(|_| ()), "Granted(Automatic)");
+    assert!(verdict(|it| _ = it.spec.agencies.pop()).contains("the job leaves out"));
+    assert!(verdict(|it| it.spec.agencies.push("z".into())).contains("the job adds z"));
+    assert!(verdict(|it| it.consent.standing_sets.clear()).contains("no standing set"));
+    assert!(verdict(|it| it.needs_all_agencies = false).contains("may lack an agency"));
+    assert!(verdict(|it| it.has_periods = true).contains("names no periods"));
+    let named = |it: &mut ApprovalFixture| {
+        (it.has_periods, it.spec.periods) = (true, crate::fixtures::periods("2025"));
+    };
+    assert_eq!(verdict(named), "Granted(Automatic)");
 }
 
 #[test]

@@ -165,7 +165,8 @@ fn auto_approved_query_may_read_only_columns_on_the_card() {
     };
     let approval = Approval { auto: Some(auto), ..Approval::default() };
     let answer = |cards: BTreeMap<String, String>| {
-        let mut federation = new_federation();
+        let job = format!("{QUERY_JOB}\n[secure_aggregation]\nmin_survivors = 5\n");
+        let mut federation = Federation::with_tables(&job, vec![table(); 5]);
         federation.engines[0].set_policy(Policy { approval: approval.clone(), ..policy() });
         federation.engines[0].set_cards(cards);
         federation.answer(0)

@@ -113,7 +113,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         };
         if self.options.plan {
             let mut schema = schema_of(&prepared_query.eligible_agencies());
-            let connected = ask::foresee_agencies(&mut prepared_query);
+            let connected = ask::foresee_agencies(&mut prepared_query)?;
             let (spec, plan) = (prepared_query.job(&connected)?, prepared_query.plan(&connected)?);
             schema.agencies.retain(|(name, _)| connected.contains(name));
             let query =

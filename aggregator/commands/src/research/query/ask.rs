@@ -284,12 +284,13 @@ pub(super) fn check_cards(
 }
 
 /// Leaves out the agencies whose published limits exclude a query, as its submission would, and returns the others.
-pub(super) fn foresee_agencies(prepared_query: &mut PreparedQuery) -> Vec<String> {
+pub(super) fn foresee_agencies(prepared_query: &mut PreparedQuery) -> anyhow::Result<Vec<String>> {
     while prepared_query.leave_out_refusing() {}
+    prepared_query.check_standing_set()?;
     let connected = prepared_query.connected_agencies();
     report_omitted_agencies(prepared_query, &connected, &mut BTreeSet::new());
     warn_of_few_agencies(connected.len());
-    connected
+    Ok(connected)
 }
 
 /// Prints each omitted agency with the reason, unless that note was printed before.

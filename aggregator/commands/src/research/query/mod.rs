@@ -95,7 +95,7 @@ impl Query {
             driver::prepare_query(&mut ask::Backend::new(&mut client), &request, &entries).await?;
         prepared_query.remarks.iter().for_each(|remark| note!("query_plan", "{remark}").emit());
         if self.options.plan {
-            let connected = ask::foresee_agencies(&mut prepared_query);
+            let connected = ask::foresee_agencies(&mut prepared_query)?;
             let forecast = prepared_query.forecast(&connected)?;
             let warnings = card_warnings(&prepared_query.job(&connected)?, &entries);
             warn(&warnings);
