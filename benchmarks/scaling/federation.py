@@ -20,7 +20,7 @@ from . import inputs
 SETUP_RECORDS = 100
 
 SETUP_OPTIONS = (
-    "--no-input --no-serve --preset models --epsilon-limit 14 --min-survivors 3 --no-person --accept-mapping "
+    "--no-input --no-serve --preset models --epsilon-limit 14 --min-survivors 3 --no-person --new-records --accept-mapping "
     "--contact data@agency.example --permission GRU --steward steward --no-passphrase"
 )
 

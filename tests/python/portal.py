@@ -252,12 +252,12 @@ class Walk:
             found = person.page.get_by_role("navigation").get_by_role("link").all_inner_texts()
             assert found == sections, f"{member}: {found}"
             for path in EVERYWHERE:
-                expected = 403 if member.startswith("researcher") and path == "/models/{job}" else 200
+                expected = 409 if member.startswith("researcher") and path == "/models/{job}" else 200
                 assert person.go(path.format(job=self.job)) == expected, f"{member}: {path}"
             for path in FOR_SOME:
                 answer = person.page.request.get(person.site + path.format(job=self.job))
-                is_foreign = member.startswith("researcher") and "{job}" in path
-                expected = 403 if member.startswith("auditor") or is_foreign else 200
+                for_researcher = 409 if member.startswith("researcher") and "{job}" in path else 200
+                expected = 403 if member.startswith("auditor") else for_researcher
                 assert answer.status == expected, f"{member}: {path} {answer.status}"
         joe = self.enter("researcher/joe")
         self.aggregator("role", "revoke", "researcher/joe")

@@ -55,7 +55,7 @@ def keeps_a_refused_query(scene: Scene, ada: Person) -> None:
     assert ada.page.get_by_label("Query", exact=True).input_value() == SQL
 
     bob = scene.sign_in("researcher/bob")
-    assert bob.go(answer) == 403
+    assert bob.go(answer) == 409
     assert bob.go(f"/studies/{scene.description['study']}") == 404
     ada.go(f"/jobs/{scene.description['job']}")
     ada.waits_for("against 0.500 by chance")

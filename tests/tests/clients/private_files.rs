@@ -34,7 +34,7 @@ fn results_and_predictions_are_private_and_lack_the_unused_columns() {
     fs::write(root.path().join("visits.csv"), table).unwrap();
     run(root.path(), "new visits.csv --target back --epsilon 2 --person none --out draft");
     run(root.path(), "run draft/scenario.toml --out results --rounds 3 --no-comparisons");
-    run(root.path(), "predict results visits.csv --out risks.csv");
+    run(root.path(), "predict --model results visits.csv --out risks.csv");
 
     let results = files_in(&root.path().join("results"));
     assert!(results.iter().any(|file| file.ends_with("data/test.csv") && mentions(file, "age")));

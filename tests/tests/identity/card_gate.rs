@@ -45,7 +45,8 @@ fn a_misfit_needs_its_name_and_an_empty_column_is_left_off() {
 fn a_later_card_cannot_name_a_key_that_repeats() {
     let fixture = fixture_with(AGE, "stay,age", |row| format!("s{},40", row % 100));
     let _aggregator = fixture.serve();
-    fixture.setup("a", "a", OPTIONS).ok();
+    fixture.setup("a", "a", OPTIONS).refused(&["no card describes: stay", "--no-person"]);
+    fixture.setup("a", "a", &format!("{OPTIONS} --no-person")).ok();
     let card = dataset(&fixture, "card --show", "a").ok();
     fixture.write("keyed.toml", &format!("key = 'stay'\n{card}"));
     dataset(&fixture, "card --set keyed.toml", "a").refused(&["repeated_keys"]);

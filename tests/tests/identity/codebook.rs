@@ -37,7 +37,7 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
     let _aggregator = fixture.serve();
 
     fixture.write("visits.csv", "sex,age_years\nF,30\nM,41\n");
-    let setup = fixture.setup("a", "a", PUBLISH);
+    let setup = fixture.setup("a", "a", &format!("{PUBLISH} --no-person"));
     setup.refused(&[
         "\"F\" = \"female\"",
         "--accept-mapping",
@@ -53,7 +53,7 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
     // In a script, the codebook does not fill the agency's own card.
     let fields = fixture.read("card.toml").split("[columns.x]").next().unwrap().to_owned();
     fixture.write("own.toml", &format!("person = 'age_years'\n{fields}"));
-    let own = fixture.setup("d", "d", "--card own.toml");
+    let own = fixture.setup("d", "d", "--card own.toml --no-person");
     expect_words("setup", &own.stderr, &["your card omits", "age, sex"]);
     let card = fixture.run("tributary node dataset card visits --show --data-dir d").ok();
     assert!(card.contains("person = \"age_years\"") && !card.contains("columns"), "{card}");
@@ -66,7 +66,7 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
             .replace("[columns.x]", "[columns.age_years]")
             .replace("max = 9", "max = 99"),
     );
-    fixture.setup("b", "b", "--card card.toml").ok();
+    fixture.setup("b", "b", "--card card.toml --no-person").ok();
     fixture.run("tributary aggregator codebook visits --data-dir central > sent.toml").ok();
     let adopt = "tributary node dataset card visits --codebook sent.toml --data-dir b";
     fixture.run(adopt).refused(&["nothing was changed", "--accept-mapping"]);
@@ -75,7 +75,9 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
 
     // The card's person column takes precedence over the codebook's.
     fixture.write("other.toml", &format!("person = 'sex'\n{CODEBOOK}"));
-    fixture.setup("c", "c", "--card own.toml --codebook other.toml --accept-misfit sex").ok();
+    fixture
+        .setup("c", "c", "--card own.toml --codebook other.toml --accept-misfit sex --no-person")
+        .ok();
     assert!(fixture.read("c/policy.toml").contains("visits = \"age_years\""));
 
     fixture.write("good.csv", "Gender,age_years\nF,30\nM,41\n");
@@ -190,7 +192,7 @@ fn a_script_maps_no_column_by_its_values_until_the_agency_states_the_rule() {
     fixture.write("visits.csv", "group,age\nfemale,30\nfemale,35\nmale,41\n");
     let options = "--codebook visits.card.toml --accept-mapping";
     let rule = "[columns.sex]\nfrom = \"group\"";
-    let setup = fixture.setup("a", "a", &format!("{options} {PUBLISH}"));
+    let setup = fixture.setup("a", "a", &format!("{options} {PUBLISH} --no-person"));
     expect_words("setup", &setup.stderr, &["read from the records", "NOT applied", rule]);
     let card = "tributary node dataset card visits --data-dir a";
     let lists_sex = || fixture.run(&format!("{card} --show")).ok().contains("columns.sex");

@@ -77,7 +77,7 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
             .setup(
                 agency,
                 agency,
-                &format!("{PUBLISH} --preset trial --min-survivors 3 --repeats separate {option}"),
+                &format!("{PUBLISH} --preset trial --min-survivors 3 --no-person --repeats separate {option}"),
             )
             .ok();
     }
@@ -180,7 +180,9 @@ fn persons_and_files_are_confirmed_like_keys_and_nothing_else_is_guessed() {
     let key = |node: &str, options: &str| {
         fixture.run(&format!("tributary node dataset key visits --data-dir {node} {options}"))
     };
-    fixture.setup("a", "a", "--card card.toml --confirm-key").refused(&["--column COLUMN"]);
+    fixture
+        .setup("a", "a", "--card card.toml --no-person --confirm-key")
+        .refused(&["--column COLUMN"]);
     key("a", "--confirm --column absent").refused(&["cannot be the key"]);
     key("a", "--confirm --column x").refused(&["its values cannot be described"]);
 
@@ -195,7 +197,7 @@ fn persons_and_files_are_confirmed_like_keys_and_nothing_else_is_guessed() {
         )
         .ok();
     fixture.write("visits.card.toml", "columns.text.about = 'A note.'");
-    let options = "--path visits --preset models --epsilon-limit 8 --min-survivors 3 --confirm-key";
+    let options = "--no-person --path visits --preset models --epsilon-limit 8 --min-survivors 3 --confirm-key";
     let setup = fixture.setup("c", "c", &format!("{PUBLISH} {options}")).ok();
     expect_words("setup", &setup, &["the key file_name is confirmed", "repeated_keys"]);
     key("c", "--repeats separate").ok();

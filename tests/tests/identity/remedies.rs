@@ -163,7 +163,7 @@ fn each_remedy_for_an_incomplete_set_up_or_membership_cures_its_problem() {
     let answers = "--no-serve --file setup.toml --steward-key";
     let key_of_b = "b $(tributary node fingerprint --data-dir b | awk '$1 == \"b\" { print $2 }')";
     let values = [
-        ("NAME --path FILE", "new --path new.csv"),
+        ("NAME --path FILE --person COLUMN", "new --path new.csv --no-person --new-records"),
         ("--no-serve", &format!("{answers} a.key")),
         ("AGENCY FINGERPRINT", key_of_b),
         ("CONFIRMED-FINGERPRINT", "$(tributary node peers roster --data-dir b | tail -n 1)"),

@@ -131,10 +131,10 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
 
     // Enrolling from the copy `lost` leaves `a` in the state of a node that sent its enrolment request but never
     // stored the reply.
-    fixture.setup("a", "a", "").refused(&["is the aggregator running"]);
+    fixture.setup("a", "a", "--no-person").refused(&["is the aggregator running"]);
     fixture.run("cp -a a lost").ok();
     let _aggregator = fixture.serve();
-    fixture.setup("a", "lost", "").ok();
+    fixture.setup("a", "lost", "--no-person").ok();
     fixture
         .setup("a", "a", "--path nowhere.csv")
         .refused(&["nowhere.csv", "run the command again"]);
@@ -142,8 +142,8 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
         fixture.run("tributary node fingerprint --data-dir a").ok(),
         fixture.run("tributary node fingerprint --data-dir lost").ok()
     );
-    fixture.setup("a", "thief", "").refused(&["used already", "invite a --again"]);
-    fixture.setup("b", "a", "").refused(&["the node of a", "nothing was changed"]);
+    fixture.setup("a", "thief", "--no-person").refused(&["used already", "invite a --again"]);
+    fixture.setup("b", "a", "--no-person").refused(&["the node of a", "nothing was changed"]);
 
     // Create the steward's key file in advance, as if an earlier `node setup` was interrupted before it registered the
     // key.
@@ -151,7 +151,7 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
         fixture.run("tributary node steward key jane --key a.key --no-passphrase").last_line();
     expect_words(
         "setup",
-        &fixture.setup("a", "a", "").ok(),
+        &fixture.setup("a", "a", "--no-person").ok(),
         &["a draft card", "not enrolled yet: b, c", "[card:visits]"],
     );
     assert!(
@@ -176,7 +176,7 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
     expired.token =
         EnrolmentToken::new(member, authority, SystemTime::now() - Duration::from_secs(9)).unwrap();
     fixture.write("b.invitation", &expired.to_text(""));
-    fixture.setup("b", "b", "").refused(&["expired at", "invite b --again"]);
+    fixture.setup("b", "b", "--no-person").refused(&["expired at", "invite b --again"]);
     let invite_output =
         fixture.run("tributary aggregator invite --data-dir central --out . a b c").ok();
     expect_words(
@@ -184,7 +184,7 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
         &invite_output,
         &["a is already enrolled", "./b.invitation\n", "c.invitation is kept"],
     );
-    fixture.setup("b", "b", "").ok();
+    fixture.setup("b", "b", "--no-person").ok();
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
     let fixture = SetupFixture::new();
     assert_eq!(fixture.failed_checks("node", "a"), "enrolment");
     let _aggregator = fixture.serve();
-    fixture.setup("a", "a", "").ok();
+    fixture.setup("a", "a", "--no-person").ok();
     fixture.setup("b", "b", "--card card.toml").ok();
     let outdated_fingerprint = fixture.run("tributary node peers roster --data-dir a").last_line();
     assert_eq!(
@@ -228,7 +228,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
 
     // Agency c enrols again with new keys, in the folder `new`.
     fixture.run("tributary aggregator invite --data-dir central --out . c --again").ok();
-    fixture.setup("c", "new", "").ok();
+    fixture.setup("c", "new", "--no-person").ok();
     assert_eq!(
         (
             fixture.failed_checks("node", "a"),
@@ -250,7 +250,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
 fn the_fix_for_a_world_readable_key_changes_its_mode_and_replaces_nothing() {
     let fixture = SetupFixture::new();
     let _aggregator = fixture.serve();
-    fixture.setup("a", "a", "").ok();
+    fixture.setup("a", "a", "--no-person").ok();
     for (party, folder, file, check) in [
         ("node", "a", "signing-key.hex", "signing-key"),
         ("node", "a", "key.pem", "certificate"),

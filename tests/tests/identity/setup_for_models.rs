@@ -44,9 +44,10 @@ fn fixture() -> SetupFixture {
 }
 
 fn first_setup(agency: &str, options: &str) -> String {
+    let unit = if options.contains("person") { "" } else { "--no-person" };
     format!(
         "tributary node setup {agency}.invitation --data-dir {agency} --steward jane --steward-key {agency}.key {OPTIONS} \
-         {options}"
+         {unit} {options}"
     )
 }
 
@@ -75,7 +76,7 @@ fn three_agencies_set_up_two_datasets_at_once_and_add_a_third() {
         .run(&first_setup("a", "--path reports --preset models"))
         .refused(&["give --epsilon-limit", "--epsilon-limit 14 --min-survivors 3"]);
     let options = "--path reports --path chats.jsonl --preset models --epsilon-limit 14 --min-survivors 3 \
-                   --declared-records 10000 --roster-folder confirmed";
+                   --new-records --declared-records 10000 --roster-folder confirmed";
     fixture.run(&first_setup("a", options)).refused(&["together with --roster-agencies"]);
     let options = &format!("{options} --roster-agencies a,b,c");
     // A confirmation of another roster does not count.
@@ -98,8 +99,9 @@ fn three_agencies_set_up_two_datasets_at_once_and_add_a_third() {
         .refused(&["--roster-agencies does not name: c"]);
     disable_trainers(&fixture, "a");
 
-    let add =
-        format!("tributary node setup --data-dir a {OPTIONS} --dataset scans --epsilon-limit 10");
+    let add = format!(
+        "tributary node setup --data-dir a {OPTIONS} --no-person --new-records --dataset scans --epsilon-limit 10"
+    );
     // The codebook alone changes no policy.
     let policy = fixture.read("a/policy.toml");
     fixture.run(&format!("{add} --path scans")).refused(&["--preset models"]);
@@ -140,7 +142,7 @@ fn a_codebook_of_texts_widens_no_policy_without_the_agencys_agreement() {
     disable_trainers(&fixture, "a");
 
     let add = format!(
-        "tributary node setup --data-dir a {OPTIONS} --path reports --preset models --epsilon-limit 14"
+        "tributary node setup --data-dir a {OPTIONS} --no-person --new-records --path reports --preset models --epsilon-limit 14"
     );
     fixture.run(&add).refused(&[
         "`max_epsilon_per_job` is 8",
@@ -186,7 +188,9 @@ fn a_folder_of_documents_is_converted_and_its_texts_are_registered() {
     expect_words("setup", &fixture.run(&setup).ok(), &["1 removed", "the dataset reports is kept"]);
     // Without the conversion, a page is not a record.
     fixture.write("reports/page.html", "<p>Seen");
-    let added = fixture.run("tributary node dataset add raw --path reports --data-dir a");
+    let added = fixture.run(
+        "tributary node dataset add raw --no-person --new-records --path reports --data-dir a",
+    );
     expect_words("add", &(added.stdout + &added.stderr), &["page.html", "tributary convert"]);
 }
 

@@ -132,8 +132,9 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         );
     }
 
-    // Repeating the request returns the stored result, and so does a lookup by the job's identifier.
-    assert_eq!(regress(&["--epsilon", "2", "--format", "json"]).ok(), result);
+    // The stored result may be outdated, so only a request that names its job gets it.
+    regress(&["--epsilon", "2"]).refused(&[&format!("--job {job}"), "--again"]);
+    assert_eq!(regress(&["--epsilon", "2", "--format", "json", "--job", &job]).ok(), result);
     assert_eq!(
         federation.aggregator.call(&["regress", "--job", &job, "--format", "json"]).ok(),
         result

@@ -78,6 +78,17 @@ fn exact_totals(agencies: u64) -> BTreeMap<String, (f64, f64)> {
     kinds
 }
 
+/// Waits until a job needs a data steward for this reason, and returns its hash.
+fn wait_for_steward(node: &Node, reason: &str) -> String {
+    eventually(reason, SHORT_TIMEOUT, || {
+        let list = node.call(&["study", "list", "--json"]).ok();
+        let requests: Vec<Value> = serde_json::from_str(&list).unwrap();
+        let found =
+            requests.iter().find(|it| it["state"] == "waits" && it.to_string().contains(reason));
+        found.map(|request| request["job"].as_str().unwrap().to_owned()).ok_or(list)
+    })
+}
+
 /// Extracts the job identifier from a query's output.
 pub(super) fn job_of(output: &str) -> String {
     let words = output.split_whitespace().rev().filter(|word| word.starts_with("query-"));
@@ -118,7 +129,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
     let first = std::thread::scope(|scope| {
         let query = scope.spawn(|| run_query(&["--format", "json"]));
         for (node, key) in federation.nodes.iter().zip(&keys).take(5) {
-            let hash = node.wait_for_request();
+            let hash = wait_for_steward(node, "leaves out wary");
             expect_words(
                 "request",
                 &node.call(&["study", "show", &hash]).ok(),
@@ -206,28 +217,13 @@ fn no_query_singles_out_an_agency_without_a_data_steward() {
     let waits_without_far = |reason: &str, charges: usize| {
         std::thread::scope(|scope| {
             let asked = scope.spawn(|| query(&federation, &["--without", "far", "--again"]));
-            for node in &federation.nodes[..5] {
-                node.wait_for_request();
-                expect_words(
-                    "study list",
-                    &node.call(&["study", "list", "--json"]).ok(),
-                    &[reason],
-                );
-                assert_eq!(node.charges().len(), charges);
-            }
-            for node in &federation.nodes[..5] {
+            let asked_nodes = &federation.nodes[..5];
+            let hashes =
+                Vec::from_iter(asked_nodes.iter().map(|node| wait_for_steward(node, reason)));
+            assert!(asked_nodes.iter().all(|node| node.charges().len() == charges));
+            for (node, hash) in asked_nodes.iter().zip(&hashes) {
                 // The first denial may already have ended the job here.
-                let list = node.call(&["study", "list", "--json"]).ok();
-                let requests: Vec<Value> = serde_json::from_str(&list).unwrap();
-                for request in requests.iter().filter(|request| request["state"] == "waits") {
-                    node.call(&[
-                        "study",
-                        "deny",
-                        request["job"].as_str().unwrap(),
-                        "--reason",
-                        "no",
-                    ]);
-                }
+                node.call(&["study", "deny", hash, "--reason", "no"]);
             }
             assert_ne!(asked.join().unwrap().code, Some(0));
         });

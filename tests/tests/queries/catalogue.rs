@@ -43,7 +43,7 @@ fn published_dataset_card_is_found_in_the_catalogue() {
             if found.contains(expected_line) { Ok(()) } else { Err(found) }
         });
     };
-    wait_for_result("toy", "toy  3 agencies, 900 records: no card\n");
+    wait_for_result("toy", "toy  3 agencies, 900 declared records: no card\n");
 
     let north = &nodes[0];
     let card = |arguments: &[&str]| {
@@ -69,10 +69,10 @@ fn published_dataset_card_is_found_in_the_catalogue() {
     assert!(card(&["--set", path]).ok().contains("toy: card 1 is published"));
 
     // The running node has published its card, and agencies without one are still listed.
-    wait_for_result("delay", "toy  1 agency, 300 records: Made-up visits\n");
+    wait_for_result("delay", "toy  1 agency, 300 declared records: Made-up visits\n");
     // Here `min` is the unit, minutes.
     wait_for_result("delay", "  columns   x1 (min, -4 to 4)\n");
-    wait_for_result("", "toy  3 agencies, 900 records: Made-up visits\n");
+    wait_for_result("", "toy  3 agencies, 900 declared records: Made-up visits\n");
     let show = |dataset: &str, format: &str| {
         call_with_identity(&ada, &["catalogue", "show", dataset, "--format", format])
     };
@@ -106,11 +106,11 @@ fn published_dataset_card_is_found_in_the_catalogue() {
 
     // A withdrawn card disappears.
     card(&["--withdraw"]).ok();
-    wait_for_result("toy", "toy  3 agencies, 900 records: no card\n");
+    wait_for_result("toy", "toy  3 agencies, 900 declared records: no card\n");
     north.call(&["dataset", "retire", "--name", "toy"]).ok();
-    wait_for_result("toy", "toy  2 agencies, 600 records: no card\n");
+    wait_for_result("toy", "toy  2 agencies, 600 declared records: no card\n");
     aggregator.call(&["node", "revoke", "west"]).ok();
-    wait_for_result("toy", "toy  1 agency, 300 records: no card\n");
+    wait_for_result("toy", "toy  1 agency, 300 declared records: no card\n");
     drop(west);
 }
 

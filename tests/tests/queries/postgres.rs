@@ -37,7 +37,14 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     };
     let add = |name: &str, path: &str| {
         let mut command = node.command(&["dataset", "add", "--name", name, "--path", path]);
-        command.args(["--format", "postgres", "--epsilon-limit", "2", "--no-person"]);
+        command.args([
+            "--format",
+            "postgres",
+            "--epsilon-limit",
+            "2",
+            "--no-person",
+            "--new-records",
+        ]);
         for (variable, value) in [
             ("PGOPTIONS", "-c search_path=other"),
             ("PGHOST", "nowhere.invalid"),
@@ -140,7 +147,16 @@ fn a_dataset_keeps_its_time_zone_and_adopts_another_only_if_no_row_changes_its_p
         let mapping = write("m.toml", &format!("[database]\ntimezone = '{zone}'"));
         run(&["map", "d", "--mapping", &mapping])
     };
-    let added = run(&["add", "d", "--path", &write("d.toml", &connection), "--format", "postgres"]);
+    let added = run(&[
+        "add",
+        "d",
+        "--path",
+        &write("d.toml", &connection),
+        "--format",
+        "postgres",
+        "--no-person",
+        "--new-records",
+    ]);
     assert!(added.ok().contains("time zone America/Los_Angeles"));
     run(&["period", "d", "--date", "day", "--open", "..2024,2025", "--confirm"]).ok();
     assert!(!has_problem());

@@ -56,7 +56,9 @@ fn errors_on_which_a_caller_acts_have_their_own_codes() {
         expect_code(ada.command(forbidden), "not_authorised");
         aggregator.call(forbidden).ok();
     }
-    expect_code(ada.command(&["model", "export", "toy@1", "--out", out]), "model_recalled");
+    let export = ["model", "export", "toy@1", "--out", out];
+    expect_code(ada.command(&export), "not_authorised");
+    expect_code(aggregator.command(&export), "model_recalled");
     expect_code(ada.command(&["job", "status", &waiting, "--wait"]), "job_cancelled");
     assert_eq!(aggregator.status(&waiting)["error_code"], "job_cancelled");
     expect_code(node.command(&["model", "export", "toy@9", "--out", out]), "unknown_model");

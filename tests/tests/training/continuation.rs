@@ -92,12 +92,14 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     assert!(stdout.contains("the lineage of job toy recomputed"), "{stdout}");
     assert!(!stdout.contains("none given"), "{stdout}");
 
-    // The finished second job can be continued too, from a researcher's own machine.
-    let ada = person(aggregator, federation.root(), "researcher", "ada");
+    // The finished second job can be continued too, from another machine, but only by those who may have its model.
+    let ada = person(aggregator, federation.root(), "operator", "ada");
+    let eve = person(aggregator, federation.root(), "researcher", "eve");
     let file = federation.root().join("next.toml");
     let args = ["job", "submit", file.to_str().unwrap(), "--from-job"];
     call_with_identity(&ada, &[&args[..], &["toy-0"]].concat()).refused(&["no job toy-0"]);
     fs::write(&file, job.to_toml()).unwrap();
+    call_with_identity(&eve, &[&args[..], &[next.as_str()]].concat()).refused(&["go only to"]);
     let last = call_with_identity(&ada, &[&args[..], &[next.as_str()]].concat()).last_line();
     assert_eq!(aggregator.wait_until_done(&last)["from_job"], next.as_str());
     assert_eq!(federation.evidence(&last).first.parameters, next_evidence.state.parameters);

@@ -53,6 +53,7 @@ fn add_timestamps(node: &Node, postgres: Option<&Postgres>) {
         "stays",
         "--format",
         "postgres",
+        "--no-person",
         "--path",
         file.to_str().unwrap(),
     ])

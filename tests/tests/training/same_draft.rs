@@ -175,7 +175,8 @@ fn local_and_real_commands_draft_the_same_job_from_the_same_cards() {
         fs::write(&card, format!("{ABOUT}{columns}")).unwrap();
         fs::write(root.join(format!("{name}.csv")), table).unwrap();
         for node in &federation.nodes {
-            node.add_dataset(name, table, &[]);
+            let shared = ["--no-person", "--shares-budget-with", names[0]];
+            node.add_dataset(name, table, if *name == names[0] { &[] } else { &shared });
             node.call(&["dataset", "card", "--name", name, "--set", card.to_str().unwrap()]).ok();
         }
     }

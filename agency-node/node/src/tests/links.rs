@@ -60,7 +60,7 @@ async fn a_path_is_corrected_with_the_checks_of_a_registration_and_no_new_budget
     let add = |name: &str, file: &str| {
         format!("dataset add {name} --path {} --no-person", agency.path(file))
     };
-    agency.run(&add("e", "e.csv")).await.unwrap();
+    agency.run(&(add("e", "e.csv") + " --new-records")).await.unwrap();
     // A script that repeats the registration through a link keeps working.
     agency.point("latest.csv", "january.csv");
     agency.run(&add("d", "latest.csv")).await.unwrap();

@@ -77,6 +77,9 @@ fn blur_numbers(column: &mut Column, binned: &mut BinnedColumn, threshold: f64) 
     }
     number.whole |= number.values.iter().all(|value| value.fract() == 0.0);
     number.values.clear();
+    if number.whole {
+        binned.decimals = Some(0);
+    }
     let width = (number.max - number.min) / RANGES;
     // Whole numbers that are this close together are the ranges themselves, so the list adds nothing to the bounds.
     if number.whole && width <= 1.0 || width <= 0.0 {

@@ -74,7 +74,7 @@ fn listing_and_card_show_agencies_terms_and_columns() {
     let entries = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", None)];
     let output = tributary_render::format_sections(&text::search_sections(&entries, "delay", &[]));
     for line in [
-        "flights  2 agencies, 52,000 records: Departures of 2013\n",
+        "flights  2 agencies, 52,000 declared records: Departures of 2013\n",
         "  agencies  cdc, va\n",
         "  terms     general research use; no commercial use (cdc)\n",
         "  columns   dep_delay (min, -30 to 180)\n",

@@ -320,7 +320,7 @@ mod tests {
         let kinds = [Operation::Training];
         let refused =
             studies::check_job(&store, &spec_with_study, &kinds, name).await.map_err(to_message);
-        assert!(refused.unwrap_err().contains("ended on"));
+        assert!(refused.unwrap_err().contains("no study "));
         let refused = cancel(&store, &job_id, name, Some(&ada), &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("was submitted by researcher/ada (revoked "));
         // A study with the same text, submitted on the same day, has the hash of the ended study, so the request is

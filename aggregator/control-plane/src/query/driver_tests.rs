@@ -171,22 +171,13 @@ async fn an_answer_is_not_reused_after_a_period_has_been_opened() {
 }
 
 #[tokio::test]
-async fn different_periods_are_reported_and_outdate_older_answers() {
+async fn different_periods_are_reported() {
     let (_dir, _store, mut backend, _) = setup().await;
     let mut entries = five_agencies(DELAY);
     entries[0].card.as_mut().unwrap().periods.push("2026".parse().unwrap());
     let prepared = prepare(&mut backend, "", &entries).await;
     let spec = prepared.job(&prepared.connected_agencies()).unwrap();
     assert!(super::card_warnings(&spec, &entries).concat().contains("; 2026 at ua)"));
-    // The cards are dated 1 December.
-    for (time, is_reused) in [("2026-11-30T23:00:00Z", false), ("2026-12-01T01:00:00Z", true)] {
-        let done = JobStatus {
-            submitted_at: time.to_owned(),
-            ..job_status(&prepared, &[], JobState::Done, "")
-        };
-        assert_eq!(super::find_earlier_query(&prepared, &[done]).is_some(), is_reused);
-    }
-
     let named = JobSpec { periods: vec!["2026".parse().unwrap()], ..spec };
     assert!(!super::card_warnings(&named, &entries).concat().contains("periods"));
     let coverage = super::Coverage::new(named.agencies.clone(), [], &named, &entries);

@@ -22,8 +22,7 @@ pub struct EarlierQuery {
 }
 
 /// Searches `jobs`, given oldest first, for a finished or active job with the same query, whose answer the user may have.
-/// It looks first
-/// for a job over all eligible agencies, and then for one over only the connected agencies. If an agency refused such a
+/// It looks first for a job over all eligible agencies, and then for one over only the connected agencies. If an agency refused such a
 /// job, it also looks for a job without that agency.
 pub fn find_earlier_query(prepared: &PreparedQuery, jobs: &[JobStatus]) -> Option<EarlierQuery> {
     [prepared.eligible_agencies(), prepared.connected_agencies()]

@@ -198,7 +198,10 @@ async fn approval_state_follows_each_agencys_latest_answer() {
     assert_eq!((status.approved(), status.is_over), (vec!["nih"], false));
     assert_eq!(status.exclusion_reason("nih"), None);
     let why = status.exclusion_reason("cdc").unwrap();
-    assert!(why.contains("approval of the study ended (1970-01-01 00:00 UTC)"), "{why}");
+    assert!(
+        why.contains("has expired or was withdrawn (it was given until 1970-01-01 00:00 UTC)"),
+        "{why}"
+    );
     assert!(status.exclusion_reason("doe").unwrap().contains("not sent"));
     let text = tributary_render::format_sections(&status.sections());
     for line in [
@@ -273,7 +276,7 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
         assert!(has_note, "{notes:?}");
     }
     for (spec, who, expected) in [
-        (flights.clone(), "researcher/bob", "belongs to researcher/ada"),
+        (flights.clone(), "researcher/bob", "no study "),
         (
             spec(&unrestricted_study, "toy"),
             "researcher/ada",
@@ -344,7 +347,7 @@ async fn requester_can_close_a_study_which_then_accepts_no_jobs() {
         let done = close(&fixture.store, &study[..8], who, &fixture.actor).await;
         done.map(|(_, notes)| to_lines(&notes)).map_err(|error| error.to_string())
     };
-    assert!(close("researcher/eve").await.unwrap_err().contains("belongs to researcher/ada"));
+    assert!(close("researcher/eve").await.unwrap_err().contains("no study "));
     let notes = close("researcher/ada").await.unwrap();
     assert!(notes.len() == 1 && notes[0].contains(&running), "{notes:?}");
     assert!(close("researcher/ada").await.unwrap_err().contains("closed on "));

@@ -171,7 +171,7 @@ fn check_no_commands(path: &str, response: &str) {
         ("<span class=\"message\">", "</span>"),
         ("<section class=\"message\">", "</section>"),
         ("<details class=\"fold message\">", "</details>"),
-        ("Invalid value: ", "</p>"),
+        ("Error: ", "</p>"),
     ] {
         while let Some((before, rest)) = text.split_once(start) {
             text = [before, rest.split_once(end).unwrap().1].concat();
@@ -218,6 +218,8 @@ async fn every_page_enforces_its_access_rule() {
                 .replace("{secret}", "00");
             for (caller, cookie) in &visitors {
                 let expected = match caller {
+                    // The query is that of another researcher.
+                    Caller::Person(Role::Researcher) if address.starts_with("/answers/") => 409,
                     _ if rule.admits(*caller, public) => 200,
                     Caller::Anonymous => 401,
                     _ => 403,
@@ -336,9 +338,12 @@ async fn job_and_model_pages_show_their_status() {
     // The list shows the day, dataset and query, and the search filters by words, dataset, state and submitter.
     // `after=100` skips the first 100 matching jobs.
     let query_link = format!("/jobs/{}\"", site.answered_query);
-    for part in ["1970-01-01 00:00", ">flights</span>", "Of all rows: ", &query_link] {
+    for part in ["1970-01-01 00:00", ">flights</span>", &query_link] {
         assert!(list.contains(part), "{part}: {list}");
     }
+    assert!(!list.contains("Of all rows: "), "another researcher's query: {list}");
+    let joe = site.sign_in("operator/joe").await;
+    assert!(site.get("/jobs", &joe).await.contains("Of all rows: "));
     for (search, found) in [
         ("words=all+ROWS", true),
         ("dataset=flights&state=done&by=bob", true),

@@ -20,7 +20,8 @@ async fn site_with_two_versions() -> Site {
         None,
     )
     .await;
-    assert_eq!(states(&site).await, ["superseded", "current"]);
+    assert_eq!(states(&site).await, ["current", "candidate"]);
+    releases::promote(&View::unrestricted(&site.store), "toy@2", &site.actor).await.unwrap();
     site
 }
 

@@ -100,7 +100,7 @@ async fn a_table_that_many_agencies_have_is_one_entry_of_the_catalogue() {
     assert_eq!(page.matches("<h2>").count(), 1, "{page}");
     let entry = section_under(&page, "flights");
     for expected in [
-        "6 agencies, 1,800 records</p>",
+        "6 agencies, 1,800 declared records</p>",
         "<dd>dep_delay, origin / airport</dd><dt>matching columns</dt><dd>dep_delay</dd>",
         "href=\"/catalogue/va/flights\"",
         "href=\"/studies/new?dataset=flights\"",

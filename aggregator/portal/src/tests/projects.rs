@@ -124,8 +124,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
             assert!(reveals_project(&page, &site, &study), "{member}, {address}: {page}");
         }
     }
-    assert!(!site.get(&query_form_url, &eve).await.contains("run before"));
-    assert!(site.get(&query_form_url, &insiders[0].1).await.contains("run before"));
+    assert!(!site.get(&query_form_url, &eve).await.contains("was run on"));
+    assert!(site.get(&query_form_url, &insiders[0].1).await.contains("was run on"));
 }
 
 #[tokio::test]
@@ -304,6 +304,7 @@ fn pages_and_calls_never_bypass_the_view() {
         "clone",
         "connected",
         "end_session",
+        "find_link",
         "has_account",
         "job_log_range",
         "move_session_end",

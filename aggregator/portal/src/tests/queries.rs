@@ -111,16 +111,16 @@ async fn validation_errors_appear_beside_their_fields() {
 #[tokio::test]
 async fn a_withheld_answer_has_no_figure_and_no_download() {
     let site = Site::start("").await;
-    let ada = site.sign_in("researcher/ada").await;
+    let bob = site.sign_in("researcher/bob").await;
     let job = fixture::store_answer_for_sql(&site.store, &site.key, COUNT, true).await;
-    let page = site.get(&format!("/answers/{job}"), &ada).await;
+    let page = site.get(&format!("/answers/{job}"), &bob).await;
     assert!(page.contains("is withheld") && page.contains("--show-withheld"), "{page}");
     assert!(!page.contains("<table") && !page.contains("answer.csv"), "{page}");
-    assert_eq!(status(&site.get(&format!("/answers/{job}/answer.csv"), &ada).await), 409);
+    assert_eq!(status(&site.get(&format!("/answers/{job}/answer.csv"), &bob).await), 409);
 }
 
 #[tokio::test]
-async fn every_role_sees_the_answers_to_other_users_queries() {
+async fn an_answer_goes_only_to_its_submitter_operators_and_auditors() {
     let site = Site::start("").await;
     let job = site.store.job(&site.answered_query).await.unwrap().unwrap();
     let planned = tributary_job::Job::from_canonical(&job.manifest.unwrap()).unwrap();
@@ -130,8 +130,14 @@ async fn every_role_sees_the_answers_to_other_users_queries() {
     let cells = show::cells(&answer);
     assert!(!cells.rows.is_empty(), "the answer must have rows");
     let answer_url = format!("/answers/{}", site.answered_query);
+    let ada = site.sign_in("researcher/ada").await;
+    for path in [answer_url.clone(), format!("{answer_url}/answer.csv")] {
+        let page = site.get(&path, &ada).await;
+        assert!(status(&page) == 409 && page.contains("go only to researcher/bob"), "{page}");
+    }
+    assert!(!site.get(&form_url(SQL), &ada).await.contains(&answer_url));
     for (who, may_submit) in
-        [("researcher/ada", true), ("operator/joe", true), ("auditor/eve", false)]
+        [("researcher/bob", true), ("operator/joe", true), ("auditor/eve", false)]
     {
         let cookie = site.sign_in(who).await;
         let page = site.get(&answer_url, &cookie).await;
@@ -156,10 +162,10 @@ async fn every_role_sees_the_answers_to_other_users_queries() {
 
     // Entering the same query again shows the stored answer. "Run again" instead creates a new job, which has the same
     // privacy cost as the first.
-    let ada = site.sign_in("researcher/ada").await;
-    let known = site.get(&form_url(SQL), &ada).await;
+    let bob = site.sign_in("researcher/bob").await;
+    let known = site.get(&form_url(SQL), &bob).await;
     assert!(known.contains("at no further cost") && known.contains(&answer_url), "{known}");
-    let repeated = site.post(&format!("{answer_url}/again"), &ada, "").await;
+    let repeated = site.post(&format!("{answer_url}/again"), &bob, "").await;
     let new = header(&repeated, "location");
     assert!(new.starts_with("/answers/query-") && new != answer_url, "{repeated}");
 }
@@ -167,15 +173,15 @@ async fn every_role_sees_the_answers_to_other_users_queries() {
 #[tokio::test]
 async fn preview_and_answer_warn_of_mixed_measurement_units() {
     let site = Site::start("").await;
-    let ada = site.sign_in("researcher/ada").await;
+    let bob = site.sign_in("researcher/bob").await;
     let answer_url = format!("/answers/{}", site.answered_query);
     // The warning lists the column's unit by agency: seconds (`s`) at cdc, and minutes (`min`) at the others.
     let warning = "cards it is s at cdc; min at doe, ed, hud, nih, va";
-    assert!(!site.get(&answer_url, &ada).await.contains(warning));
+    assert!(!site.get(&answer_url, &bob).await.contains(warning));
     fixture::offer(&site.store, "cdc", card_in_seconds(&fixture::key(2), "cdc")).await;
     let file = format!("{answer_url}/answer.json");
     for path in [&form_url(COUNT), &answer_url, &file] {
-        let page = site.get(path, &ada).await;
+        let page = site.get(path, &bob).await;
         assert!(page.contains(warning), "{path}: {page}");
     }
 }
@@ -183,11 +189,11 @@ async fn preview_and_answer_warn_of_mixed_measurement_units() {
 #[tokio::test]
 async fn invalid_evidence_gives_no_answer() {
     let site = Site::start("").await;
-    let ada = site.sign_in("researcher/ada").await;
+    let bob = site.sign_in("researcher/bob").await;
     let malformed_log_entry =
         Commit { log_entries: vec![(4, "{}".to_owned())], ..Commit::default() };
     site.store.commit(&site.answered_query, &malformed_log_entry).await.unwrap();
-    let page = site.get(&format!("/answers/{}", site.answered_query), &ada).await;
+    let page = site.get(&format!("/answers/{}", site.answered_query), &bob).await;
     assert!(status(&page) == 409 && page.contains("NOT VERIFIED: rounds.jsonl: "), "{page}");
 }
 

@@ -40,8 +40,10 @@ async fn a_study_requested_through_the_form_is_stored_and_listed() {
 
     let address = format!("/studies/{}", hex::encode(stored.hash));
     let list = site.get("/studies", &bob).await;
-    let places = [&address, &format!("/studies/{}", site.study)].map(|one| list.find(one).unwrap());
-    assert!(places.is_sorted(), "the user's own studies must come first: {list}");
+    assert!(
+        list.contains(&address) && !list.contains(&site.study),
+        "only the user's own studies: {list}"
+    );
     let page = site.get(&address, &bob).await;
     for part in ["Delays by day", "no answer yet", "No job has used this study yet"] {
         assert!(page.contains(part), "{part}: {page}");
@@ -65,8 +67,8 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     for part in [
         "value=\"&quot;&gt;&lt;script&gt;\"",
         "value=\"much\"",
-        "Invalid value: must be above 0 and at most 100.",
-        "Invalid value: is in the past.",
+        "Error: must be above 0 and at most 100.",
+        "Error: is in the past.",
         "<a href=\"#epsilon\">epsilon</a>",
         "value=\"query\" checked",
     ] {
@@ -115,9 +117,9 @@ async fn covering_study_is_preselected_until_it_is_closed() {
     assert!(site.get(sql, &bob).await.contains("Run query at 6 agencies"));
 
     let close_url = format!("/studies/{}/close", site.study);
-    assert_eq!(status(&site.get(&close_url, &bob).await), 409);
+    assert_eq!(status(&site.get(&close_url, &bob).await), 404);
     assert!(site.get(&close_url, &ada).await.contains("Leave it open"));
-    assert_eq!(status(&site.post(&close_url, &bob, "").await), 409);
+    assert_eq!(status(&site.post(&close_url, &bob, "").await), 404);
     assert_eq!(status(&site.post(&close_url, &ada, "").await), 303);
     let page = site.get(&format!("/studies/{}", site.study), &ada).await;
     assert!(page.contains("closed on ") && !page.contains("Close this study"), "{page}");

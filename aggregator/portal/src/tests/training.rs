@@ -123,10 +123,10 @@ async fn invalid_form_shows_field_errors_and_keeps_the_choices() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     for (address, problem) in [
-        (format!("{CHOICES}&epsilon=0,5"), "Invalid value: enter a positive number"),
-        (format!("{CHOICES}&epsilon=NaN"), "Invalid value: enter a positive number"),
-        (format!("{CHOICES}&epsilon=&purpose=a%0Ab"), "Invalid value: enter one line"),
-        (format!("{CHOICES}&epsilon=&family=%22"), "Invalid value: choose one of"),
+        (format!("{CHOICES}&epsilon=0,5"), "Error: enter a positive number"),
+        (format!("{CHOICES}&epsilon=NaN"), "Error: enter a positive number"),
+        (format!("{CHOICES}&epsilon=&purpose=a%0Ab"), "Error: enter one line"),
+        (format!("{CHOICES}&epsilon=&family=%22"), "Error: choose one of"),
         (format!("{CHOICES}&epsilon=&kind=classes"), "classification needs a list of values"),
         (format!("{CHOICES}&epsilon=&study=0123456789"), "href=\"#study\""),
         (format!("{CHOICES}&epsilon=&project=other"), "href=\"#project\""),

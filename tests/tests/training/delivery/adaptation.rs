@@ -77,6 +77,7 @@ fn a_kept_adaptation_follows_its_release_and_its_records() {
     assert_eq!(predict(node, "toy@current+adapted").ok(), predictions);
 
     train(&federation);
+    federation.aggregator.call(&["model", "promote", "toy@2"]).ok();
     await_states(node, &["superseded", "current"]);
     predict(node, "toy@current+adapted").refused(&["`tributary node model adapt toy@2`"]);
     // An export that only adds records is no deletion, but one that replaces a record by another is.

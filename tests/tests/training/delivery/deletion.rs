@@ -26,7 +26,7 @@ const DELETIONS: &str = "rows = \"change != 'D'\"\n";
 const VERSIONS: &str = "key = { column = 'stay', repeats = 'versions', order = 'revision' }\n";
 
 const SETUP: &str = "--codebook visits.card.toml --accept-mapping --contact data@agency.example --permission GRU \
-    --preset trial --min-survivors 3 --confirm-key --repeats versions --order revision --mapping deletions.toml";
+    --no-person --preset trial --min-survivors 3 --confirm-key --repeats versions --order revision --mapping deletions.toml";
 
 const JOB: &str = "description = 'd'\nagencies = ['a', 'b', 'c']\ndataset = 'visits'\n\
     data.label = { column = 'back', positive = 'yes', negative = 'no' }\n\

@@ -334,6 +334,7 @@ fn a_recall_and_its_version_survive_an_absence_and_a_restore_of_the_aggregator()
     train(&federation);
     federation.aggregator.call(&["backup", "create", "--with-keys", "--out", text(&backup)]).ok();
     train(&federation);
+    federation.aggregator.call(&["model", "promote", "toy@2"]).ok();
     await_states(&federation.nodes[0], &["superseded", "current"]);
     let copy = export_release(&federation.nodes[0], "toy@2");
     federation.node("c").terminate();
@@ -370,6 +371,7 @@ fn a_recall_and_its_version_survive_an_absence_and_a_restore_of_the_aggregator()
     federation.node("c").serve();
     await_states(&federation.nodes[2], &["current", "recalled"]);
     let third = train(&federation);
+    federation.aggregator.call(&["model", "promote", "toy@3"]).ok();
     for node in &federation.nodes {
         await_states(node, &["superseded", "recalled", "current"]);
         assert_eq!(count_events(node, "model-changed"), 1);

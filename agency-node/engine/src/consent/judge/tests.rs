@@ -457,6 +457,7 @@ fn training_without_noise_is_never_auto_approved() {
     "#;
     let mut fixture = new_fixture();
     fixture.spec = JobSpec::from_toml(text).unwrap();
+    fixture.consent.standing_sets.insert("d".into(), standing::agencies_of(&fixture.spec));
     fixture.graphs = Some(vec![fixture.spec.model.family().custom_network().unwrap().hash()]);
     let modes = vec![PrivacyMode::None, PrivacyMode::Record];
     fixture.rules.auto = Some(Automatic { modes, ..automatic_bounds() });

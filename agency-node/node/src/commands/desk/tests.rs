@@ -16,7 +16,6 @@ use crate::consent::{Approval, Decision};
 use crate::fixtures::register;
 use crate::fixtures::steward::{POLICY, node_with_pending_job, node_with_pending_job_from, offer};
 use crate::fixtures::{charge, cost, enrolled_data_dir, queries};
-use crate::state::audit;
 
 const SCRIPT: &str = "<script>alert(1)</script>";
 const ESCAPED_SCRIPT: &str = "&lt;script&gt;alert(1)&lt;/script&gt;";
@@ -293,7 +292,6 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
         (job_path, "one round of statistics, then 3 rounds of training"),
         (job_path, "its key is not pinned here"),
         (study_path, "general research use"),
-        (study_path, "If you expect the table to grow, approve every version"),
         ("/cards", "version 1, dated"),
         ("/cards/d", "a number"),
         ("/budget", "reserved by running jobs"),
@@ -367,8 +365,8 @@ async fn form_and_command_produce_the_same_study_approval() {
     assert_eq!(signed(&by_form), signed(&by_command));
     let audit_log = by_command.storage.audit_lines().await.unwrap();
     let decided = audit_log.iter().filter(|line| line.contains("\"event\":\"study-approved\""));
-    let operator = serde_json::json!(audit::describe_account()).to_string();
-    assert_eq!(decided.filter(|line| line.contains(&operator)).count(), 2, "{audit_log:?}");
+    let actors = Vec::from_iter(decided.map(|line| line.contains("\"by\":\"jane at the desk of ")));
+    assert_eq!(actors, [true, false], "{audit_log:?}");
 
     let revoke = [("what", "revoke"), ("reason", "another purpose")];
     assert!(site.form(&address, &revoke).await.contains("before it spends more budget"));
@@ -404,10 +402,7 @@ async fn job_is_approved_only_for_the_dataset_version_that_was_shown() {
     assert!(site.get(&address).await.contains("Revoke the approval"));
     let withdrawal = [("what", "take-back"), ("reason", "I have read it again")];
     let response = site.form(&address, &withdrawal).await;
-    assert!(
-        response.contains("the approval by jane is revoked; the request is suspended"),
-        "{response}"
-    );
+    assert!(response.contains("Your approval was withdrawn"), "{response}");
     assert!(!site.get(&address).await.contains("Revoke the approval"));
 }
 
@@ -466,7 +461,7 @@ async fn desk_greets_the_steward_and_reloading_an_approval_signs_nothing() {
     let audit_length = async || dir.storage().await.unwrap().audit_lines().await.unwrap().len();
     assert!(site.form(&address, &form).await.contains("<h1>Approved"));
     let before = audit_length().await;
-    assert!(site.form(&address, &form).await.contains("Nothing was signed again"));
+    assert!(site.form(&address, &form).await.contains("Nothing was done again"));
     assert_eq!(audit_length().await, before);
 }
 
@@ -560,8 +555,12 @@ async fn query_summary_is_listed_and_html_escaped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn card_is_previewed_published_and_withdrawn() {
-    let (_root, dir, _) = node_with_pending_job().await;
-    let site = DeskClient::enter(&dir, None).await;
+    let (root, dir, _) = node_with_pending_job().await;
+    let key = root.path().join("steward.key");
+    register(&load_context(&dir).await, "jane").await.save(&key, None).unwrap();
+    let keyless = DeskClient::enter(&dir, None).await;
+    assert_eq!(status(&keyless.form("/cards/d", &[("what", "publish"), ("text", "")]).await), 403);
+    let site = DeskClient::enter(&dir, Some(key)).await;
     let send = async |what: &str, text: &str| {
         site.form("/cards/d", &[("what", what), ("text", text)]).await
     };
@@ -594,7 +593,9 @@ async fn card_is_previewed_published_and_withdrawn() {
     assert!(send("publish", &card).await.contains("card 1 is published"));
     assert!(cards().await.contains_key("d"));
     assert!(site.get("/cards/d").await.contains("Withdraw the card"));
-    assert!(send("withdraw", "").await.contains("no longer has a card"));
+    assert!(send("withdraw", "").await.contains("Yes, withdraw the card"));
+    assert!(cards().await.contains_key("d"), "a withdrawal needs a confirmation");
+    assert!(send("withdraw-now", "").await.contains("no longer has a card"));
     assert!(cards().await.is_empty());
     assert_eq!(status(&send("withdraw", "").await), 409);
     // The size limit of a form admits a card of `MAX_CARD_BYTES`.

@@ -174,12 +174,12 @@ mod tests {
         let jane = register(&CommandContext::from_dir(dir.clone()).await.unwrap(), "jane").await;
         let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         let study = studies::find(&context, &hash).await.unwrap().unwrap();
-        let expires = Duration::days(30);
+        let (expires, version) = (Duration::days(30), context.version("d").unwrap());
         let terms = ApprovalTerms {
             expires,
             standing_set: false,
             own_networks: false,
-            expected_version: None,
+            expected_version: Some(&version),
         };
         studies::approve(&context, &study, &jane, terms).await.unwrap();
         assert!(waiting_studies(&dir).await.is_empty());

@@ -71,7 +71,11 @@ impl DoctorContext<'_> {
             } else if is_service_running && !agencies_with_datasets.contains(agency) {
                 let message = format!("{agency} has to register a dataset");
                 report
-                    .problem("dataset", message, "tributary node dataset add NAME --path FILE")
+                    .problem(
+                        "dataset",
+                        message,
+                        "tributary node dataset add NAME --path FILE --person COLUMN",
+                    )
                     .with_subject(agency);
             }
         }
@@ -126,7 +130,7 @@ fn check_offers(report: &mut Report, offered: &[OfferedDataset], agencies: usize
              dataset of the same name",
             offering_agencies.join(" and ")
         );
-        let fix = format!("tributary node dataset add {dataset} --path FILE");
+        let fix = format!("tributary node dataset add {dataset} --path FILE --person COLUMN");
         if has_usable_dataset {
             report.note("rare-dataset", message).with_fix(fix).with_subject(dataset);
         } else {

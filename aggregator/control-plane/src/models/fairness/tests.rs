@@ -190,8 +190,11 @@ async fn continuing_a_blocked_model_requires_the_same_gate() {
 async fn status_of_a_finished_job_includes_fairness_results() {
     let (_dir, store) = store().await;
     add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
-    let eve: Member = "researcher/eve".parse().unwrap();
-    let status = job_status::status(&store, "unfair", Some(&eve)).await.unwrap();
+    let [ada, eve]: [Member; 2] =
+        ["researcher/ada", "researcher/eve"].map(|name| name.parse().unwrap());
+    let foreign = job_status::status(&store, "unfair", Some(&eve)).await.unwrap();
+    assert!(!foreign.section().to_string().contains("fairness"));
+    let status = job_status::status(&store, "unfair", Some(&ada)).await.unwrap();
     assert!(
         status
             .section()

@@ -71,7 +71,7 @@ async fn a_recall_reaches_later_stages_and_heads() {
     let (_dir, store) = store().await;
     let first = add_job_with_rounds(&store, "first", None, &[&["north"]]).await;
     let second = add_job_with_rounds(&store, "second", Some(("first", &first)), &[&["east"]]).await;
-    assert_eq!(states(&store).await, ["first 1 superseded", "second 2 current"]);
+    assert_eq!(states(&store).await, ["first 1 current", "second 2 candidate"]);
     for (model, reason) in
         [("first", " "), ("first", "a\nb"), ("toy@current", "bad"), ("toy@3", "bad")]
     {
@@ -112,7 +112,7 @@ async fn a_returned_list_restores_recalls_and_frees_its_versions() {
         follow(&restored, &key, "north", request.clone()).await.unwrap();
         assert_eq!(
             states(&restored).await,
-            ["job1 1 superseded", "job2 2 recalled", "job3 3 current"]
+            ["job1 1 current", "job2 2 recalled", "job3 3 candidate"]
         );
     }
     assert!(!restored.replace_release_list("stale", "next", "{}").await.unwrap());
@@ -224,6 +224,8 @@ async fn an_upgrade_keeps_the_current_version() {
         let mut old = Registry::load(&store).await.unwrap();
         for (entry, (_, successor, is_recalled)) in old.entries.iter_mut().zip(stored) {
             let text = String::new;
+            // Earlier releases had no candidates.
+            entry.release.candidate = false;
             entry.release.superseded_by = successor;
             entry.release.recall =
                 is_recalled.then(|| Recall { job: text(), date: text(), reason: text() });
@@ -254,6 +256,7 @@ async fn stored_versions_get_their_columns_and_a_recall_still_returns_to_them() 
     let entry = Entry { release: same, ..Entry::default() };
     Registry::update(&store, &|registry| registry.add(entry.clone())).await.unwrap();
     add_changed(&store, 3, |entry| entry.release.outputs = Some(outputs("x"))).await;
+    promote_model(&store, "toy@2").await.unwrap();
     assert_eq!(states(&store).await, ["first 1 superseded", "job2 2 current", "job3 3 candidate"]);
     recall_model(&store, "toy@2", "bad").await.unwrap();
     assert_eq!(states(&store).await[0], "first 1 current");
@@ -283,10 +286,14 @@ async fn a_returned_list_has_no_column_names_but_still_protects_the_columns() {
     let list = ReleaseList::from_signed(&held, key.verifying_key(), "north").unwrap();
     assert_eq!(list.releases[0], list.releases[0].clone().without_column_names());
     follow(&restored, &key, "north", request(held)).await.unwrap();
-    add_changed(&restored, 2, |entry| entry.release.outputs = Some(outputs("ba"))).await;
-    add_changed(&restored, 3, |entry| entry.release.outputs = Some(outputs("abc"))).await;
-    let expected = ["job1 1 superseded", "job2 2 candidate", "job3 3 current"];
-    assert_eq!(states(&restored).await, expected);
+    // A recall returns to version 1 only from a version that keeps its columns.
+    add_changed(&restored, 2, |entry| entry.release.outputs = Some(outputs("abc"))).await;
+    add_changed(&restored, 3, |entry| entry.release.outputs = Some(outputs("ba"))).await;
+    for (model, first) in [("toy@2", "job1 1 current"), ("toy@3", "job1 1 superseded")] {
+        promote_model(&restored, model).await.unwrap();
+        recall_model(&restored, model, "bad").await.unwrap();
+        assert_eq!(states(&restored).await[0], first);
+    }
 }
 
 #[tokio::test]
@@ -324,6 +331,9 @@ async fn an_agency_keeps_its_version_unless_it_is_entitled_to_the_next_and_can_r
     })
     .await;
     add_changed(&store, 3, |entry| entry.agencies.extend([("nih".into(), false)])).await;
+    for model in ["toy@2", "toy@3"] {
+        promote_model(&store, model).await.unwrap();
+    }
     let registry = refresh(&store).await.unwrap();
     for (manifest_version, kept) in [(0, 1), (MANIFEST_VERSION, 2)] {
         let list = select_for(&store, &registry, "nih", manifest_version).await.unwrap();

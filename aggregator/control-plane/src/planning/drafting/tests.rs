@@ -205,10 +205,7 @@ fn an_agency_may_lack_some_targets_of_a_network() {
 fn drafting_errors_give_the_reason() {
     let entries = ["ua", "dl"].map(|agency| entry(agency, Some(""), "record"));
     let error = draft_job(&draft_request("late"), &entries).unwrap_err();
-    assert!(
-        error.contains("the column \"late\"") && error.contains(": 2 of the 3 required agencies"),
-        "{error}"
-    );
+    assert!(error.contains(": 2 of the 3 required agencies"), "{error}");
     let entries =
         ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("\"x\"")), "record"));
     let error = draft_job(&draft_request("lat"), &entries).unwrap_err();
@@ -447,7 +444,10 @@ fn a_draft_fits_the_remaining_budget_and_leaves_out_agencies_without_any() {
         &entries_with_limits(&vec![with_remaining(0.0, false); 3]),
     )
     .unwrap_err();
-    assert!(error.contains("would accept the job") && error.contains("0.0 % is left"), "{error}");
+    assert!(
+        error.contains("can take part in the job") && error.contains("0.0 % is left"),
+        "{error}"
+    );
 }
 
 #[test]

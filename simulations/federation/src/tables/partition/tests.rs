@@ -13,6 +13,11 @@ fn table(rows: usize) -> String {
     "id,y,writer\n".to_owned() + &(0..rows).map(row).collect::<String>()
 }
 
+/// Returns the columns of a job, and those by which the tests recognise rows.
+fn used_columns(job: &JobSpec) -> UsedColumns {
+    UsedColumns::of(&job.data).with(&["id".to_owned(), "writer".to_owned()])
+}
+
 fn job(agencies: usize) -> JobSpec {
     let mut job = JobSpec::from_toml(include_str!("../../../../scenarios/toy-job.toml")).unwrap();
     job.data.label = LabelSpec::classes("y", ["0", "1", "2", "3"]);
@@ -62,7 +67,7 @@ fn partitioned_as(
     let partition = Partition { table: path, ..partition };
     let data = partition.write(
         &job,
-        &UsedColumns::of(&job.data),
+        &used_columns(&job),
         DataDir::new(dir.path().join("data")),
         &mut |_| (),
     );
@@ -230,8 +235,7 @@ fn rows_go_to_the_agency_whose_name_matches_their_column_value() {
             Partition { by: by.clone(), ..iid_partition(path.clone(), TestRecords::Share(0.1)) };
         let mut notes = Vec::new();
         let root = DataDir::new(dir.path().join("data"));
-        let data =
-            partition.write(&job, &UsedColumns::of(&job.data), root, &mut |line| notes.push(line));
+        let data = partition.write(&job, &used_columns(&job), root, &mut |line| notes.push(line));
         let data = data.map_err(|e| e.to_string())?;
         let offices = |agency: &String| {
             let text = std::fs::read_to_string(data.train(agency)).unwrap();
@@ -289,12 +293,7 @@ fn separate_test_table_leaves_all_rows_for_training() {
     let test = TestRecords::Table(test);
     let partition = iid_partition(path, test);
     let data = partition
-        .write(
-            &job(3),
-            &UsedColumns::of(&job(3).data),
-            DataDir::new(dir.path().join("data")),
-            &mut |_| (),
-        )
+        .write(&job(3), &used_columns(&job(3)), DataDir::new(dir.path().join("data")), &mut |_| ())
         .unwrap();
     assert_eq!(std::fs::read_to_string(data.test()).unwrap(), "y,id\n1,\"5,5\"\n");
     let lines = |agency| std::fs::read_to_string(data.train(agency)).unwrap().lines().count();
@@ -311,12 +310,7 @@ fn spreadsheet_csv_is_partitioned_and_errors_cite_source_lines() {
     std::fs::write(&path, format!("x1;y\n{rows}")).unwrap();
     let partition = iid_partition(path.clone(), TestRecords::Share(0.2));
     let data = partition
-        .write(
-            &job,
-            &UsedColumns::of(&job.data),
-            DataDir::new(dir.path().join("data")),
-            &mut |_| (),
-        )
+        .write(&job, &used_columns(&job), DataDir::new(dir.path().join("data")), &mut |_| ())
         .unwrap();
     data.load(&job.agencies, &job.data).unwrap();
     assert!(partition.find_error(&job.data, &Assets::none()).is_none());

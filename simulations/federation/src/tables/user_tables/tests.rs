@@ -203,8 +203,7 @@ fn row_filters_and_derived_columns_work_as_in_mappings() {
         "columns.zahl.expr = \"years(geboren, besuch)\"\n",
         "rows = \"not missing(`ereignis`)\"\n",
     );
-    let derived = "größe,stadt,geboren,besuch,ereignis,tage,zahl\n12.5,Köln,31.1.1980,1.2.2024,TRUE,3.5,44\n\
-                7,Ulm,1.2.1990,31.1.2024,FALSE,11,33\n";
+    let derived = "größe,stadt,ereignis,tage,zahl\n12.5,Köln,TRUE,3.5,44\n7,Ulm,FALSE,11,33\n";
     let both = format!("{row_filter}{age}");
     assert_eq!(read("csv", table.as_bytes(), &both).as_deref(), Ok(derived));
     let unlabelled = read("csv", table.as_bytes(), age).unwrap_err();

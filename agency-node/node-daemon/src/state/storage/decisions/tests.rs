@@ -132,7 +132,7 @@ async fn every_table_is_copied_or_known_to_hold_no_restriction() {
     let (_root, storage) = node().await;
     // `book` and `decision` are copied in forms of their own. An outdated list of first periods is an open problem.
     let others = "book decision anchor audit checkpoint clock counted follow_place job piece request salt study \
-                  first_month first_month_event state_file state_file_tag unrelated_identifiers";
+                  first_month first_month_event state_file state_file_tag unasked_unit unrelated_identifiers";
     let select = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE '%sql%'";
     let names: Vec<String> = sqlx::query_scalar(select).fetch_all(&storage.pool).await.unwrap();
     for name in names {

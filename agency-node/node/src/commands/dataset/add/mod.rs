@@ -91,7 +91,7 @@ pub struct AddArgs {
 }
 
 impl AddArgs {
-    /// Creates the options for a table with its own budget.
+    /// Creates the options for a table with its own record-level budget.
     pub(crate) fn new(dir: &DataDir, name: &str, path: PathBuf, epsilon_limit: f64) -> Self {
         Self {
             dir: DataDirArg { data_dir: dir.path().to_owned() },
@@ -105,7 +105,7 @@ impl AddArgs {
             delta: DEFAULT_DELTA,
             person: None,
             no_person: false,
-            unit: None,
+            unit: Some(ProtectedUnit::Record),
             shares_budget_with: None,
             new_records: false,
         }

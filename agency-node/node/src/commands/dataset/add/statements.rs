@@ -6,6 +6,7 @@
 use anyhow::bail;
 use tributary_catalogue::Codebook;
 use tributary_data::source::column_key;
+use tributary_job::period::DateSource;
 
 use crate::datasets::records::Records;
 use crate::state::storage::DatasetRow;
@@ -38,7 +39,11 @@ pub(crate) fn require_person(records: &Records, described: &Codebook) -> anyhow:
 /// Returns those of `names` from which no visible column of `described` is read.
 fn undescribed_columns(names: Vec<String>, records: &Records, described: &Codebook) -> Vec<String> {
     let visible = described.columns.iter().filter(|(_, column)| !column.hidden);
-    let known: Vec<String> = (visible.map(|(name, _)| name).chain(&described.key))
+    let date = match &described.first_entry {
+        Some(DateSource::Column(column)) => Some(column),
+        _ => None,
+    };
+    let known: Vec<String> = (visible.map(|(name, _)| name).chain(&described.key).chain(date))
         .flat_map(|name| records.source_columns(name).into_iter().chain([name.clone()]))
         .map(|name| column_key(&name))
         .collect();

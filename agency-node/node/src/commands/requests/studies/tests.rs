@@ -109,10 +109,10 @@ async fn approval_of_the_whole_study_outlasts_refreshed_data_and_respects_the_po
             _ => None,
         }
     };
-    let note = approve_as(false).await.unwrap();
-    assert!(note.contains("when the data are refreshed") && note.contains("reveals that change"));
+    assert!(approve_as(false).await.unwrap().contains("--whole-study"));
+    let until = approved_until().await;
     refresh("1,0\n");
-    assert_eq!(approved_until().await, None);
+    assert!(until.is_some() && approved_until().await == until, "a refresh must not show");
 
     // A policy without `max_study_days` keeps its limit of 40 days, and the note names the setting.
     assert!(approve_as(true).await.unwrap().contains("40 days (approval.max_study_days)"));
@@ -131,7 +131,9 @@ async fn study_whose_approval_has_ended_can_be_denied() {
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
     let before = context(&dir).await;
-    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days()).await.unwrap();
+    let version = before.version("d").unwrap();
+    let terms = ApprovalTerms { expected_version: Some(&version), ..thirty_days() };
+    approve(&before, &find_study(&before, &hash).await, &jane, terms).await.unwrap();
     std::fs::write(root.path().join("t.csv"), "x,y\n1,0\n").unwrap();
     record_refusal(&context(&dir).await, &hash, "no", false).await.unwrap();
 }
@@ -168,7 +170,8 @@ async fn invalid_study_approval_is_not_stored() {
     storage.withdraw_card("d").await.unwrap();
     // An approval for all versions of the dataset succeeds even if the dataset's file is missing.
     std::fs::remove_file(root.path().join("t.csv")).unwrap();
-    assert_refused(&jane, thirty_days(), "t.csv").await;
+    assert_refused(&jane, ApprovalTerms { expected_version: Some("v0"), ..thirty_days() }, "t.csv")
+        .await;
     let before = context(&dir).await;
     approve(&before, &find_study(&before, &hash).await, &jane, thirty_days()).await.unwrap();
 }

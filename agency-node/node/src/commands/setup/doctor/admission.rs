@@ -1,6 +1,7 @@
 //! The check of `doctor` that puts a default query and a default job through the engine's admission control, so that the
 //! report states what would happen and not only whether each setting is valid.
 
+use std::collections::BTreeSet;
 use tributary_catalogue::DatasetCard;
 use tributary_daemon::doctor::{Outcome, Report};
 use tributary_job::{Job, RunnableJob};
@@ -56,6 +57,10 @@ impl NodeDiagnostics<'_> {
             .collect();
         agencies.extend(others.into_iter().take(trusted.max(needed) - 1));
         agencies.sort_by(|a, b| a.0.cmp(&b.0));
+        // The trial's agencies stand for the federation's usual ones.
+        let usual = BTreeSet::from_iter(agencies.iter().map(|(name, _)| name.clone()));
+        consent.standing_sets =
+            datasets.iter().map(|row| (row.name.clone(), usual.clone())).collect();
         let cards = storage.cards().await?;
         engine.set_consent(consent);
         engine.set_cards(cards.clone());

@@ -51,7 +51,12 @@ impl DefaultRequests<'_> {
             fields.insert("person".to_owned(), serde_json::json!({"column": column, "records": 1}));
         }
         let query = serde_json::from_value::<QuerySpec>(query)?.with_current_methods();
-        self.offered(JobSpec::from_query(query, self.dataset, &self.names(), DEFAULT_DELTA)?.into())
+        let mut spec = JobSpec::from_query(query, self.dataset, &self.names(), DEFAULT_DELTA)?;
+        // The aggregator requires all agencies for a query that may be approved automatically.
+        if self.policy.approval.auto.is_some() {
+            spec.secure_aggregation.min_survivors = u16::try_from(spec.agencies.len())?;
+        }
+        self.offered(spec.into())
     }
 
     /// Returns what the dataset is for, according to its card.

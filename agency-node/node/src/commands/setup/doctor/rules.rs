@@ -34,7 +34,7 @@ impl NodeDiagnostics<'_> {
         datasets.retain(DatasetState::is_offered);
         let removed_stewards = removed_stewards(storage).await?;
         if datasets.is_empty() {
-            let fix = self.command("dataset add NAME --path FILE");
+            let fix = self.command("dataset add NAME --path FILE --person COLUMN");
             report.problem("dataset", "no dataset is available to jobs", fix);
         }
         for DatasetState { row, budget, .. } in &datasets {
