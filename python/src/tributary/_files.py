@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from ._cards import card_path
+from ._private import private_folder
 from ._messages import Event, Message, warn
 from ._program import Output, SimulationError, call
 from ._progress import without_progress
@@ -27,7 +28,7 @@ def readable_file(file: Path, target: Path, encoding: str | None = None, pattern
     if not file.name.lower().removesuffix(".gz").removesuffix(".zip").endswith(STATISTICAL_SUFFIXES):
         return file
     converted = target.with_suffix(".parquet")
-    converted.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    private_folder(converted.parent)
     # The copy gets the card that lies beside the file, and never that of a table which was written here earlier.
     card_path(converted).unlink(missing_ok=True)
     if card_path(file).is_file():

@@ -13,7 +13,7 @@ from typing import Any, Iterator, Mapping, Optional, Union
 from ._cards import card_path
 from ._files import readable_file
 from ._frames import columns_of, library_of, write_csv
-from ._private import private_file
+from ._private import private_file, private_folder
 from ._toml import dumps
 
 AnyPath = Union[str, "os.PathLike[str]"]
@@ -81,7 +81,7 @@ def file(scenario: Scenario, out: Path) -> Path:
         partition = written["partition"] = dict(written["partition"])
         for name in ("table", "test"):
             if not isinstance(partition.get(name), (str, os.PathLike, type(None))):
-                given.mkdir(mode=0o700, parents=True, exist_ok=True)
+                private_folder(given)
                 partition[name] = write_table(given / f"{name}.csv", partition[name]).name
             else:
                 _locate(partition, name)
@@ -90,7 +90,7 @@ def file(scenario: Scenario, out: Path) -> Path:
 
 def write(path: Path, table: Mapping[str, Any]) -> Path:
     """Writes a file of settings, and the folder if it is not there."""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    private_folder(path.parent)
     path.write_text(dumps(table), encoding="utf-8")
     return path
 
@@ -118,7 +118,7 @@ def table_file(table: Any, path: Path, encoding: Optional[str] = None, pattern: 
     """
     if isinstance(table, (str, os.PathLike)):
         return readable_file(Path(table).expanduser(), path, encoding, pattern)
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    private_folder(path.parent)
     return write_table(path, table)
 
 

@@ -121,6 +121,23 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
 }
 
 #[test]
+fn a_cell_can_read_a_column_that_the_base_job_does_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let rows = (0..300).map(|row| format!("1,1,0,{},red,{y},{y}\n", row % 3, y = row % 2));
+    let table = dir.path().join("table.csv");
+    std::fs::write(&table, format!("x1,x2,x3,x4,kind,w,y\n{}", String::from_iter(rows))).unwrap();
+    let job = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy-job.toml");
+    let options = options(dir.path(), "", 1);
+    let scenario = format!(
+        "job = {job:?}\nseeds = 1\npartition.table = {table:?}\n[[vary]]\nmode = 'none'\nrounds = 2\n\
+         data.features = [[{{ kind = 'numeric', column = 'w', min = 0, max = 1 }}]]"
+    );
+    std::fs::write(&options.file, scenario).unwrap();
+    experiment::run(&options, TrainerKind::Reference, &|_| ()).unwrap();
+    assert_eq!(runs(dir.path()).len(), 1);
+}
+
+#[test]
 fn toggling_per_agency_scores_replaces_cached_results() {
     let dir = tempfile::tempdir().unwrap();
     let rows = (0..60).map(|row| format!("{},1,0,{},red,{}\n", row % 2, row % 3, row % 2));

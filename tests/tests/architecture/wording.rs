@@ -60,6 +60,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("file access limited to", "a trainer's status, whose words the released trainers fix"),
     ("no network, no other programs", "a trainer's status, whose words the released trainers fix"),
     (" required agencies ", "output that the chaos harness checks, and fails without"),
+    ("standing set", "output that the chaos harness checks, and fails without"),
     ("its node has disconnected", "output that the chaos harness checks, and fails without"),
     ("tributary node ", "the name of the program, with which its commands begin"),
     (" years", "part of a table's cell, as in `90+ years`"),

@@ -26,7 +26,7 @@ stopifnot(
 )
 # A stored job keeps the unit of its rates, and another unit reuses its sums.
 stored <- tributary("rates", "--job", incidence$job, "--json")
-monthly <- tributary("rates", "Surv(days, back) ~ sex", "visits", "--time-in", "days", "--unit", "months", "--epsilon", 0.5, "--json")
+monthly <- tributary("rates", "Surv(days, back) ~ sex", "visits", "--time-in", "days", "--unit", "months", "--epsilon", 0.5, "--job", incidence$job, "--json")
 stopifnot(
   stored$label == "per 1,000 person-years",
   identical(stored$rates, rates),

@@ -57,11 +57,14 @@ fn a_synthetic_table_lacks_the_rare_values_that_no_card_lists() {
         let employer = |i: u32| {
             if i < 8 { format!("Household {agency}{i}") } else { format!("Firm {}", i % 4) }
         };
-        let rows =
-            String::from_iter((0..2000).map(|i| format!("{},{}\n", 20 + i % 60, employer(i))));
+        let code =
+            |i: u32| if i == 9 && agency == "a" { 77731 } else { [110, 250, 401][i as usize % 3] };
+        let rows = String::from_iter(
+            (0..2000).map(|i| format!("{},{},{}\n", 20 + i % 60, employer(i), code(i))),
+        );
         let folder = root.path().join("tables").join(agency);
         fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("staff.csv"), format!("age,employer\n{rows}")).unwrap();
+        fs::write(folder.join("staff.csv"), format!("age,employer,drg_code\n{rows}")).unwrap();
     }
     for (out, options) in [
         ("noisy", "--epsilon 1 --seed 1"),
@@ -72,6 +75,11 @@ fn a_synthetic_table_lacks_the_rare_values_that_no_card_lists() {
         assert!(mentions(&root.path().join(out).join("a/staff.csv"), "Firm 3"), "{out}");
         for file in files_in(&root.path().join(out)) {
             assert!(!mentions(&file, "Household"), "{}", file.display());
+            assert!(
+                !mentions(&file, ",77731") && !mentions(&file, "\"77731"),
+                "{}",
+                file.display()
+            );
         }
     }
 }

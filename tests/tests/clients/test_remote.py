@@ -103,7 +103,10 @@ class Remote(unittest.TestCase):
             self.assertIn("Rows (noisy", result.row_account["summary"])
         synthetic = self.federation.synthesize("visits", epsilon=1)
         self.assertIn("age", restarted.job(synthetic.job).wait().summary().index)
-        repeated = restarted.using(self.study.hash).synthesize("visits", epsilon=1)
+        in_study = restarted.using(self.study.hash)
+        with self.assertRaisesRegex(tributary.FederationError, synthetic.job):
+            in_study.synthesize("visits", epsilon=1)
+        repeated = in_study.synthesize("visits", epsilon=1, job=synthetic.job)
         self.assertEqual(repeated.job, synthetic.job)
         pandas.testing.assert_frame_equal(repeated.to_frame(), synthetic.to_frame())
         done = restarted.jobs(dataset="visits", state="done").set_index("id")
@@ -127,10 +130,8 @@ class Remote(unittest.TestCase):
         model = {"formula": "back ~ age + sex", "table": "visits", "by": "ward"}
         files = tributary.local(os.environ["TEST_TABLES"], progress=False)
         exact = files.regress(**model, family="logistic", epsilon=None).summary()
-        noisy, again = (
-            self.federation.regress(**model, family="logistic", epsilon=1, term=term)
-            for term in ("age", "sex=male")
-        )
+        noisy = self.federation.regress(**model, family="logistic", epsilon=1, term="age")
+        again = self.federation.regress(**model, family="logistic", epsilon=1, term="sex=male", job=noisy.job)
         distances = (noisy.summary()["estimate"] - exact["estimate"]).abs()
         self.assertTrue((distances < 6 * noisy.summary()["std_error"]).all(), noisy)
         self.assertLessEqual(noisy.epsilon, 1)
@@ -171,7 +172,10 @@ class Remote(unittest.TestCase):
         self.assertGreater(table["auc"][0], 0.55)
         self.assertLess(table["auc_low"][0], table["auc_high"][0])
         before = len(self.federation.jobs())
-        self.assertTrue(table.equals(self.federation.evaluate("visits", [job.id], epsilon=1)))
+        with self.assertRaisesRegex(tributary.FederationError, "asked before") as repeated:
+            self.federation.evaluate("visits", [job.id], epsilon=1)
+        (earlier,) = (each for each in self.federation.jobs()["id"] if each in str(repeated.exception))
+        self.assertTrue(table.equals(self.federation.evaluate("visits", [job.id], epsilon=1, job=earlier)))
         self.assertEqual(len(self.federation.jobs()), before)
 
     def test_a_waiting_job_survives_a_timeout_and_can_be_cancelled(self):

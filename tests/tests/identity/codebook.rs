@@ -53,7 +53,7 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
     // In a script, the codebook does not fill the agency's own card.
     let fields = fixture.read("card.toml").split("[columns.x]").next().unwrap().to_owned();
     fixture.write("own.toml", &format!("person = 'age_years'\n{fields}"));
-    let own = fixture.setup("d", "d", "--card own.toml --no-person");
+    let own = fixture.setup("d", "d", "--card own.toml");
     expect_words("setup", &own.stderr, &["your card omits", "age, sex"]);
     let card = fixture.run("tributary node dataset card visits --show --data-dir d").ok();
     assert!(card.contains("person = \"age_years\"") && !card.contains("columns"), "{card}");
@@ -75,9 +75,7 @@ fn a_script_is_told_the_mapping_and_doctor_follows_each_refresh() {
 
     // The card's person column takes precedence over the codebook's.
     fixture.write("other.toml", &format!("person = 'sex'\n{CODEBOOK}"));
-    fixture
-        .setup("c", "c", "--card own.toml --codebook other.toml --accept-misfit sex --no-person")
-        .ok();
+    fixture.setup("c", "c", "--card own.toml --codebook other.toml --accept-misfit sex").ok();
     assert!(fixture.read("c/policy.toml").contains("visits = \"age_years\""));
 
     fixture.write("good.csv", "Gender,age_years\nF,30\nM,41\n");

@@ -160,7 +160,7 @@ fn each_remedy_of_a_nodes_doctor_cures_its_problem() {
 fn each_remedy_for_an_incomplete_set_up_or_membership_cures_its_problem() {
     let federation = ThreeAgencies::new("");
     let run = |line: &str| federation.fixture.run(line);
-    let answers = "--no-serve --file setup.toml --steward-key";
+    let answers = "--no-serve --no-person --file setup.toml --steward-key";
     let key_of_b = "b $(tributary node fingerprint --data-dir b | awk '$1 == \"b\" { print $2 }')";
     let values = [
         ("NAME --path FILE --person COLUMN", "new --path new.csv --no-person --new-records"),

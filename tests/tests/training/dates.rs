@@ -54,6 +54,7 @@ fn add_timestamps(node: &Node, postgres: Option<&Postgres>) {
         "--format",
         "postgres",
         "--no-person",
+        "--new-records",
         "--path",
         file.to_str().unwrap(),
     ])

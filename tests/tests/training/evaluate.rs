@@ -121,9 +121,9 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
     assert!((result["models"][0]["records"].as_f64().unwrap() - 600.0).abs() < 100.0, "{result}");
     assert!(covers(&figure(&result, 0, "bits_per_token", "interval"), 257_f64.log2()), "{result}");
     assert!(covers(&figure(&result, 1, "bits_per_token", "difference"), 0.0), "{result}");
-    let again = tributary(root, &line);
-    assert!(again.stderr.contains("at no further cost"), "{}", again.stderr);
-    assert_eq!(again.ok(), first);
+    let refusal = tributary(root, &line).refused(&["asked before", "--again"]);
+    let job = refusal.split("--job ").nth(1).unwrap().split(' ').next().unwrap();
+    assert_eq!(tributary(root, &format!("{line} --job {job}")).ok(), first);
     let alone = tributary(root, "evaluate notes --model base --context 48 --epsilon 1").ok();
     assert!(alone.to_lowercase().contains("exact match"), "{alone}");
 

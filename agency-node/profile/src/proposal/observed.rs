@@ -2,7 +2,7 @@
 //!
 //! The card alone decides which cells are missing and what the others mean, so nothing here changes a count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_catalogue::{CategoryCard, ColumnCard};
 use tributary_value::calendar::Moment;
@@ -71,17 +71,21 @@ impl Profile {
         card
     }
 
-    /// Removes the categories that few cells have from a proposed card, because such a value may name a person. Only texts
-    /// are counted, so numbers and dates stay in a list only if it is short.
+    /// Removes the listed values that fewer than `min_cells` cells have from a proposed card, because such a value may
+    /// name a person. Only texts are counted, so no number is known to be frequent.
     #[must_use]
-    pub fn without_rare_values(&self, mut card: ColumnCard) -> ColumnCard {
-        const MIN_CELLS: u64 = 10;
+    pub fn without_rare_values(&self, mut card: ColumnCard, min_cells: u64) -> ColumnCard {
+        card.number.iter_mut().for_each(|number| number.values.clear());
         let Some(category) = card.category.take() else { return card };
-        let is_short = category.values.len() <= FEW_NUMBERS;
         let is_common =
-            |value: &&String| self.words.get(*value).map_or(is_short, |cells| *cells >= MIN_CELLS);
+            |value: &&String| self.words.get(*value).is_some_and(|cells| *cells >= min_cells);
         let mut common = Vec::from_iter(category.values.iter().filter(is_common).cloned());
-        if common.len() == category.values.len() {
+        // Consecutive whole numbers, such as 0 and 1, say no more than their bounds.
+        let codes: Option<BTreeSet<i64>> =
+            category.values.iter().map(|value| value.parse().ok()).collect();
+        let is_run = codes
+            .is_some_and(|codes| codes.iter().zip(codes.iter().skip(1)).all(|(a, b)| a + 1 == *b));
+        if is_run || common.len() == category.values.len() {
             return ColumnCard { category: Some(category), ..card };
         }
         common.push("(other)".to_owned());

@@ -18,6 +18,11 @@ const FROM_RECORDS: &str = "from_records = true\n";
 /// Returns the description of a column for the card, or `None` if a card cannot hold it.
 pub(super) fn describe_column(column: &ColumnInfo) -> Option<ColumnCard> {
     let mut card = column.card.clone();
+    if column.is_proposed {
+        // These are stray texts from the records, which no synthetic row has.
+        card.missing.clear();
+        card.number.iter_mut().for_each(|number| number.coded.clear());
+    }
     // A proposal can have several types and very long lists. The card gets the type that was synthesised.
     match &column.kind {
         ColumnKind::Number { min, max, is_whole, .. } if card.number.is_some() => {

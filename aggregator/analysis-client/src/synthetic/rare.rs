@@ -26,19 +26,43 @@ pub(super) fn hide(
     totals: &CountTable,
     rows_per_unit: f64,
 ) {
-    let numbers = column.card.as_ref().and_then(|card| card.number.as_ref());
-    let listed = column.categories.len().max(numbers.map_or(0, |number| number.values.len()));
+    let card = column.card.clone().unwrap_or_default();
+    let codes = card.category.map_or(0, |category| category.values.len());
+    let numbers = card.number.map_or(0, |number| number.values.len());
+    let listed = column.categories.len().max(codes).max(numbers);
     if listed == 0 {
         return;
     }
     // The table states the noise of an average bin, which is a sum of cells. One more cell counts the missing values.
     let cell_noise = totals.noise * (binned.bins.len() as f64 / (listed + 1) as f64).sqrt();
     let threshold = MIN_UNITS * rows_per_unit + MARGIN * cell_noise;
-    if column.categories.is_empty() {
-        blur_numbers(column, binned, threshold);
-    } else {
+    if !column.categories.is_empty() {
         merge_categories(column, binned, threshold);
+    } else if codes > 0 {
+        drop_codes(column, binned, threshold);
+    } else {
+        blur_numbers(column, binned, threshold);
     }
+}
+
+/// Turns the rare values of a column of numeric codes into missing ones, because no range lies between two codes.
+fn drop_codes(column: &mut Column, binned: &mut BinnedColumn, threshold: f64) {
+    let mut common = Vec::new();
+    for cells in &mut binned.bins {
+        for cell in cells.iter_mut() {
+            match cell.value {
+                CellValue::Range(code, _) if cell.weight > threshold => common.push(code),
+                _ => cell.value = CellValue::Missing,
+            }
+        }
+        merge_equal_cells(cells);
+    }
+    let Some(category) = column.card.as_mut().and_then(|card| card.category.as_mut()) else {
+        return;
+    };
+    category
+        .values
+        .retain(|code| code.trim().parse().is_ok_and(|code: f64| common.contains(&code)));
 }
 
 fn merge_categories(column: &mut Column, binned: &mut BinnedColumn, threshold: f64) {

@@ -88,7 +88,7 @@ fn listing_and_card_show_agencies_terms_and_columns() {
     let output =
         tributary_render::format_sections(&text::search_sections(&differing_entries, "", &[]));
     for line in [
-        "flights  2 agencies, 52,000 records\n",
+        "flights  2 agencies, 52,000 declared records\n",
         "  title     Departures of 2013 (cdc)\n",
         "  title     Flights of Virginia (va)\n",
     ] {

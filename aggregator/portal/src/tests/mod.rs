@@ -351,9 +351,11 @@ async fn job_and_model_pages_show_their_status() {
         ("state=failed", false),
         ("after=100", false),
     ] {
-        let page = site.get(&format!("/jobs?{search}"), &ada).await;
+        let page = site.get(&format!("/jobs?{search}"), &joe).await;
         assert_eq!((status(&page), page.contains(&query_link)), (200, found), "{search}: {page}");
     }
+
+    assert!(!site.get("/jobs?words=all+ROWS", &ada).await.contains(&query_link));
 
     let runs = site.get("/jobs/runs", &ada).await;
     assert_eq!(header(&runs, "refresh"), "10; url=?reload=auto");

@@ -110,7 +110,10 @@ async fn a_table_that_many_agencies_have_is_one_entry_of_the_catalogue() {
     assert!(!page.contains("tail_number"), "a hidden column must not be listed");
     let auditor =
         site.get("/catalogue?words=departures+2013", &site.sign_in("auditor/eve").await).await;
-    assert!(auditor.contains("5 agencies, 1,500 records: Departures of 2013"), "{auditor}");
+    assert!(
+        auditor.contains("5 agencies, 1,500 declared records: Departures of 2013"),
+        "{auditor}"
+    );
     assert!(
         !auditor.contains("Request access") && !auditor.contains("Run a query on"),
         "{auditor}"

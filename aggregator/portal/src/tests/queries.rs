@@ -151,12 +151,12 @@ async fn an_answer_goes_only_to_its_submitter_operators_and_auditors() {
         assert!(csv.ends_with(&show::csv(&answer)), "{csv}");
         assert!(header(&csv, "content-disposition").contains(&site.answered_query));
         assert_eq!(status(&site.get(&format!("{answer_url}/answer.exe"), &cookie).await), 404);
-        assert_eq!(
-            status(&site.get("/answers/over", &cookie).await),
-            404,
-            "a training job has no answer page"
-        );
     }
+    assert_eq!(
+        status(&site.get("/answers/over", &ada).await),
+        404,
+        "a training job has no answer page"
+    );
     let audit_log = site.store.audit_log().await.unwrap();
     assert!(audit_log.last().unwrap().contains("evidence-given"), "{audit_log:?}");
 

@@ -69,7 +69,7 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
         "value=\"much\"",
         "Error: must be above 0 and at most 100.",
         "Error: is in the past.",
-        "<a href=\"#epsilon\">epsilon</a>",
+        "<a href=\"#epsilon\">Maximum epsilon</a>",
         "value=\"query\" checked",
     ] {
         assert!(page.contains(part), "{part}: {page}");

@@ -177,7 +177,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
         (
             "job_offer",
             ToNode::JobOffer(JobOffer {
-                has_all_holders: true,
+                has_all_holders: false,
                 rank: None,
                 manifest: b"{}".to_vec(),
                 signature: [7; 64],

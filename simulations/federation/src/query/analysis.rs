@@ -28,6 +28,9 @@ use crate::error::SimulationError;
 use crate::parallel;
 use crate::tables::user_tables::TableFormat;
 
+/// A synthetic table that is drawn without counts omits the values that fewer rows have, or that two persons could have.
+const MIN_LISTED_CELLS: u64 = 10;
+
 /// A folder with a subfolder for each agency, and how to read it.
 #[derive(Debug, Clone, clap::Args)]
 pub struct LocalFiles {
@@ -95,8 +98,15 @@ impl LocalFiles {
         // A complete card makes the run a rehearsal, whose terms must be those at real agencies.
         let is_rehearsal = question.options.epsilon().is_some() && tables.are_fully_described();
         let drops_levels = !is_rehearsal && !question.request.needs_long_lists();
+        let min_cells = match &person {
+            _ if question.request.needs_rounds() => None,
+            Some(person) => {
+                Some(MIN_LISTED_CELLS.max(2 * u64::from(tables.find_rows_per_person(person)?) + 1))
+            }
+            None => Some(MIN_LISTED_CELLS),
+        };
         let mut described = tables.describe(&ColumnRequest {
-            omits_rare_values: !question.request.needs_rounds(),
+            min_cells,
             columns: &columns,
             lists: Some(DistinctLimits::CARD),
             settings: &self.files,

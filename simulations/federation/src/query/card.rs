@@ -63,7 +63,7 @@ pub fn write_card(
     let (shared, lacking): (Vec<String>, Vec<String>) =
         names.into_iter().filter(|name| !name.is_empty()).partition(is_shared);
     let request = ColumnRequest {
-        omits_rare_values: false,
+        min_cells: None,
         columns: &shared,
         lists: None,
         settings,

@@ -97,7 +97,7 @@ fn read(
         let (agency, dataset) = (agency_table.agency.clone(), table_name(agency_table.path()));
         tables.agencies = vec![agency_table];
         let found = tables.describe(&ColumnRequest {
-            omits_rare_values: false,
+            min_cells: None,
             columns: if with_ranges { &names } else { &[] },
             lists: None,
             settings,

@@ -29,8 +29,8 @@ pub(super) struct ColumnRequest<'a> {
     pub(super) lists: Option<DistinctLimits>,
     pub(super) settings: &'a TableFormat,
     pub(super) unused_levels: UnusedLevels,
-    /// Whether proposals list only frequent values, because they are written to a synthetic table without any counts.
-    pub(super) omits_rare_values: bool,
+    /// The fewest cells with which a proposal lists a value, if it is written to a synthetic table without any counts.
+    pub(super) min_cells: Option<u64>,
 }
 
 /// What becomes of the levels that a card lists and no table holds.
@@ -201,10 +201,10 @@ impl Tables {
                 |lists: &&[Vec<String>]| lists.iter().all(|list| list.len() <= MAX_COMPARED_VALUES);
             let lists = profile.texts_by_table().filter(are_few).unwrap_or_default();
             let agencies = self.agencies.iter().map(|table| table.agency.as_str());
-            let card = match request.lists {
-                Some(_) if request.omits_rare_values => profile.without_rare_values(card),
-                Some(_) => profile.add_observations(card),
-                None => card,
+            let card = match (request.min_cells, request.lists) {
+                (Some(min_cells), _) => profile.without_rare_values(card, min_cells),
+                (None, Some(_)) => profile.add_observations(card),
+                (None, None) => card,
             };
             described.columns.add_proposed(name, card, agencies.zip(lists.iter().cloned()));
         }

@@ -192,7 +192,7 @@ impl QueryRequest {
         let mut described = Described::default();
         if !(plan_only && columns.is_empty()) {
             described = tables.describe(&ColumnRequest {
-                omits_rare_values: false,
+                min_cells: None,
                 columns: &columns,
                 lists: Some(if exact { EXACT_VALUE_LIMITS } else { DistinctLimits::CARD }),
                 settings: &self.files,

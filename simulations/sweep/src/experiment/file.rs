@@ -10,6 +10,7 @@ use std::sync::Arc;
 use toml::{Table, Value};
 use tributary_federation::conditions::Conditions;
 use tributary_federation::error::{SimulationError, read_text};
+use tributary_federation::tables::partition::UsedColumns;
 use tributary_job::{JobSpec, WrittenJob};
 use tributary_scenario_loader::keys::{SWEEP_KEYS, misplaced_job_key_advice};
 use tributary_scenario_loader::scenario::load_job;
@@ -167,7 +168,7 @@ impl Sweep {
         faultless.remove("faults");
         let text = toml::to_string(&faultless).map_err(|e| self.error(e.to_string()))?;
         let parsed = parse(&text, &self.path)?;
-        let source = sources.source_for(scenario, &parsed)?;
+        let source = sources.source_for(scenario, &parsed, UsedColumns::of(&cell.written.data))?;
         // A scenario may override the agencies, and the secure aggregation thresholds depend on their number.
         let mut job = cell.written.clone();
         job.agencies = parsed.job.agencies;

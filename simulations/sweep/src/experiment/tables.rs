@@ -54,12 +54,13 @@ impl<'a> Sources<'a> {
         Self { path, agencies, by_scenario: BTreeMap::new(), file_hashes: BTreeMap::new() }
     }
 
-    /// Returns the source for a cell with this scenario. Unless tables are poisoned, cells with different numbers of
+    /// Returns the source for a cell with this scenario, whose job reads the `used` columns. Unless tables are poisoned, cells with different numbers of
     /// agencies share the same tables, so that all are evaluated on the same records.
     pub fn source_for(
         &mut self,
         mut scenario: Table,
         parsed: &Scenario,
+        used: UsedColumns,
     ) -> Result<Arc<Source>, SimulationError> {
         let is_poisoned = parsed.conditions.attacks.iter().any(Attack::changes_records);
         let is_derived = is_poisoned || scenario.contains_key("partition");
@@ -78,7 +79,7 @@ impl<'a> Sources<'a> {
         let settings_error = |e: toml::ser::Error| SimulationError::Settings(e.to_string());
         let text = toml::to_string(&scenario).map_err(settings_error)?;
         // Tables are copied with only the columns that their cells read.
-        let key = (text.clone(), UsedColumns::of(&parsed.job.data));
+        let key = (text.clone(), used);
         if let Some(source) = self.by_scenario.get(&key) {
             return Ok(Arc::clone(source));
         }

@@ -158,7 +158,10 @@ impl Agency {
         files::make_folder(&self.home)?;
         let source = self.prepare_source(rng)?;
         let (preset, limit) = match self.purpose {
-            Purpose::Queries => ("standard", EPSILON_LIMITS[rng.below(4) as usize]),
+            // Without published limits, a query goes to the connected agencies, and their stewards decide.
+            Purpose::Queries => {
+                ("standard --publish-limits false", EPSILON_LIMITS[rng.below(4) as usize])
+            }
             Purpose::Refreshes { .. } => ("standard --min-survivors 3", 8.0),
             Purpose::TableModel => ("standard", 4.0),
             Purpose::LanguageModel => ("models --min-survivors 3 --fetch-bases false", 14.0),
@@ -385,7 +388,7 @@ impl Agency {
         let note = if self.purpose == Purpose::LanguageModel { NOTE_COLUMN } else { "" };
         files::write(&self.home.join("card.toml"), format!("{CARD}{note}"))?;
         self.refresh_table(rng)?;
-        Ok("--path table.csv --card card.toml --declared-records 1000".to_owned())
+        Ok("--path table.csv --card card.toml --no-person --declared-records 1000".to_owned())
     }
 
     fn draw_row(&self, rng: &mut ChaosRng) -> String {

@@ -60,7 +60,9 @@ pub(super) fn after_step(
         let verdict = federation.agency(name)?.state.verdict;
         let is_covered = answer.as_ref().is_some_and(|answer| covered(answer).contains(&name));
         let agrees = match verdict {
-            Verdict::Accepted if deferring.contains(name) => {
+            Verdict::Accepted
+                if deferring.contains(name) && !client.with_other_set.contains(name) =>
+            {
                 let reviews_below = federation.agency(name)?.examine()?.reviews_below;
                 !has_refused && numbers_after(&output, "asking ").any(|count| count < reviews_below)
             }

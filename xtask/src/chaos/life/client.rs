@@ -24,6 +24,8 @@ pub(super) struct Client {
     lines_read: usize,
     /// The agencies that have waited for their data steward, in any of the command's jobs.
     pub(super) deferring: BTreeSet<String>,
+    /// Those of them that have waited because the job did not have their standing set of agencies.
+    pub(super) with_other_set: BTreeSet<String>,
 }
 
 impl Client {
@@ -41,7 +43,12 @@ impl Client {
         let log = federation.logs.join("researcher.log");
         let process =
             Process::spawn("the researcher's command", &mut federation.researcher(words), &log)?;
-        Ok(Self { process, lines_read: 0, deferring: BTreeSet::new() })
+        Ok(Self {
+            process,
+            lines_read: 0,
+            deferring: BTreeSet::new(),
+            with_other_set: BTreeSet::new(),
+        })
     }
 
     /// Returns the command's output so far, on both streams.
@@ -65,6 +72,13 @@ impl Client {
                 self.lines_read += 1;
                 let Some(name) = line.strip_suffix(WAITS_FOR_STEWARD) else { continue };
                 self.deferring.insert(name.to_owned());
+                if federation
+                    .agency(name)?
+                    .call("study list --all --json")?
+                    .contains("standing set")
+                {
+                    self.with_other_set.insert(name.to_owned());
+                }
                 summary.approvals += federation.agency(name)?.approve_requests()?;
             }
             if has_ended || is_reached(self, federation) {

@@ -139,7 +139,8 @@ pub enum Dataset {
         /// What the budget protects.
         #[arg(value_enum, value_name = "UNIT")]
         unit: ProtectedUnit,
-        /// The column that identifies a person, unless the policy or the card names it already.
+        /// The column that identifies a person in this dataset, unless the policy or the card names it already. They must
+        /// name it for each other dataset of the budget.
         #[arg(long, value_name = "COLUMN")]
         person: Option<String>,
     },

@@ -86,9 +86,18 @@ pub(crate) async fn change(
     let mut members = Vec::new();
     for row in rows.iter().cloned() {
         let on_card = fit::published_card(&storage, &row.name).await?.and_then(|card| card.person);
-        let given = person.map(str::to_owned);
-        let known = listed.get(&row.name).cloned().or(on_card);
-        let column = if row.name == name { given.or(known) } else { known.or(given) };
+        // The same name may identify a visit in another table, so the given column applies to no other dataset.
+        let given = person.filter(|_| row.name == name).map(str::to_owned);
+        let column = given.or_else(|| listed.get(&row.name).cloned()).or(on_card);
+        if row.name != name && unit == ProtectedUnit::Person && column.is_none() {
+            ensure!(
+                !is_change,
+                "dataset {0} shares the budget, so it needs a person column too: name it in the policy \
+                 (person_columns.{0} = \"COLUMN\"), or as `person` on its card. Nothing was changed",
+                row.name
+            );
+            continue;
+        }
         let member = Member { row, person: column.filter(|_| unit == ProtectedUnit::Person) };
         let unchanged = || format!("dataset {}: nothing was changed", member.row.name);
         member.check(unit, old_unit).with_context(unchanged)?;
@@ -241,6 +250,9 @@ mod tests {
         };
 
         assert!(to_person(None).await.unwrap_err().contains("--person COLUMN"));
+        assert!(to_person(Some("who")).await.unwrap_err().contains("person_columns.b = "));
+        let policy = format!("person_columns.b = 'who'\n{}", Preset::Standard.policy(&values));
+        std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
         let error = to_person(Some("who")).await.unwrap_err();
         assert!(
             error.contains("dataset b: nothing was changed") && error.contains("who"),

@@ -79,7 +79,10 @@ impl Event {
             Self::LateSteward => {
                 let is_bound =
                     |name: &&str| !training.federation.agencies[name].approves_whole_study;
-                let name = agencies.into_iter().find(is_bound).context("no approval can lapse")?;
+                // The approval of a study outlasts a refresh, so no steward can be late for one.
+                let Some(name) = agencies.into_iter().find(is_bound) else {
+                    return refresh(training, name, rng);
+                };
                 training.late_steward = Some(name);
                 refresh(training, name, rng)?;
                 restart(training, Party::Agency(name), stop)?;

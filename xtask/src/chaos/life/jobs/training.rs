@@ -128,10 +128,8 @@ impl Training {
         shorten_limits(&federation)?;
         federation.restart_aggregator(Stop::Clean)?;
         let has_study = rng.below(2) == 0;
-        for (position, agency) in
-            rng.shuffled(federation.agencies.values_mut()).into_iter().enumerate()
-        {
-            agency.approves_whole_study = has_study && position < 2;
+        for agency in rng.shuffled(federation.agencies.values_mut()) {
+            agency.approves_whole_study = has_study;
             agency.back_up()?;
         }
         let (work, is_language) = (&federation.work, purpose == Purpose::LanguageModel);
