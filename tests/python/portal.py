@@ -93,7 +93,7 @@ class Walk:
         self.ada.waits_for("waiting for the agency's data steward")
         self.ada.press("Request access")
         self.ada.press("Send to the agencies")
-        self.ada.reads("Nothing was sent", "title:")
+        self.ada.reads("Nothing was sent", "Title:")
         self.ada.fill({"Title": "Weather and delays", "Purpose": f"Find out {SCRIPT} about rain."})
         self.ada.press("Send to the agencies")
         self.ada.follow("View agency decisions")

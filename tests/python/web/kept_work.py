@@ -51,7 +51,7 @@ def keeps_a_refused_query(scene: Scene, ada: Person) -> None:
     ada.waits_for("Download:", reload=False)
     answer = ada.page.url.removeprefix(ada.site)
     ada.reads(SQL)
-    ada.follow("Edit this query")
+    ada.press("Edit this query")
     assert ada.page.get_by_label("Query", exact=True).input_value() == SQL
 
     bob = scene.sign_in("researcher/bob")

@@ -66,7 +66,7 @@ def trains_from_the_form(scene: Scene) -> None:
     ada.page.get_by_role("checkbox", name="humid").uncheck()
     ada.fill({"Epsilon": "0,5", "Purpose": f"Predict {SCRIPT} delays"})
     ada.press("Preview cost")
-    ada.reads("Nothing was submitted", "Error:  enter a positive number")
+    ada.reads("Nothing was submitted", "Error: enter a positive number")
     # The study allows epsilon 1.
     ada.fill({"Epsilon": "3"})
     ada.press("Preview cost")

@@ -184,7 +184,12 @@ fn results_warn_of_a_reused_job_without_revealing_a_change() {
     });
     let compare = |other: &str| {
         let models = format!("--model {first} --model {second} --model {other}");
-        let result = tributary(root, &format!("evaluate notes {models} --epsilon 1 --json"));
+        let line = format!("evaluate notes {models} --epsilon 1 --json");
+        let mut result = tributary(root, &line);
+        // A finished job is reused only if the command names it.
+        if let Some(rest) = result.stderr.split("--job ").nth(1) {
+            result = tributary(root, &format!("{line} --job {}", rest.split(' ').next().unwrap()));
+        }
         // Each of the two jobs also scores the first model.
         assert!(result.stderr.contains("2 jobs of epsilon"), "{}", result.stderr);
         let result: Value = serde_json::from_str(&result.ok()).unwrap();

@@ -180,7 +180,7 @@ async fn sign_in_page(desk: &Desk, request: Request) -> PageContent {
     let next = if request.method() == Method::GET { request.uri().path() } else { "/" };
     let mut page = if desk.service().is_ok() {
         let main = html! {
-            p { "These pages are for the data stewards of this agency.  " (timeout) }
+            p { "These pages are for the data stewards of this agency. " (timeout) }
             (web::sign_in_link(next, None))
         };
         PageContent::with_status(StatusCode::UNAUTHORIZED, "Sign in", main)
