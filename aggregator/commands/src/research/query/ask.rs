@@ -132,7 +132,7 @@ impl QueryRun<'_> {
                 let answer = interruptible(&id, wait, fetch_answer(client, &id)).await?;
                 if is_same_query(answer.spec(), &spec, is_reused_job) {
                     let is_unasked = source == JobSource::Stored && self.reuse == Reuse::Allowed;
-                    let doubt = is_unasked.then(|| driver::doubt_stored(&id, &answer.day()));
+                    let doubt = is_unasked.then(|| driver::doubt_stored(&id, answer.day()));
                     let omitted = prepared.omissions(&spec.agencies);
                     let outcome = QueryOutcome { answer, doubt, eligible, omitted };
                     return Ok(GroupOutcome::Answered(Box::new(outcome)));
