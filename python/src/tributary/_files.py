@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 from ._cards import card_path
-from ._private import private_folder
 from ._messages import Event, Message, warn
+from ._private import private_folder
 from ._program import Output, SimulationError, call
 from ._progress import without_progress
 

@@ -76,7 +76,7 @@ def edits_a_card_in_two_windows(steward: Person) -> None:
     card = first.get_by_label(EDITOR).input_value()
     steward.page = first.context.new_page()
     steward.go("/cards/flights")
-    steward.fill({EDITOR: re.sub('^limits = "', 'limits = "Newer. ', card, flags=re.M)})
+    steward.fill({EDITOR: re.sub('^limits = "', 'limits = "Newer. ', card, flags=re.MULTILINE)})
     steward.press("Preview")
     steward.press("Publish")
     published = steward.page.locator(".lead").inner_text()
@@ -85,7 +85,7 @@ def edits_a_card_in_two_windows(steward: Person) -> None:
     steward.reads("Newer. ", f"version {re.findall('[0-9]+', published)[0]}")
 
     steward.page = first
-    typed = re.sub('^title = "', 'title = "Older ', card, flags=re.M)
+    typed = re.sub('^title = "', 'title = "Older ', card, flags=re.MULTILINE)
     steward.fill({EDITOR: typed})
     steward.press("Preview")
     steward.reads("The card has changed since you opened it")

@@ -2,7 +2,7 @@
 //!
 //! The card alone decides which cells are missing and what the others mean, so nothing here changes a count.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tributary_catalogue::{CategoryCard, ColumnCard};
 use tributary_value::calendar::Moment;
@@ -72,20 +72,19 @@ impl Profile {
     }
 
     /// Removes the listed values that fewer than `min_cells` cells have from a proposed card, because such a value may
-    /// name a person. Only texts are counted, so no number is known to be frequent.
+    /// name a person. Only words are counted, so a numeric code stays if three tables have it.
     #[must_use]
     pub fn without_rare_values(&self, mut card: ColumnCard, min_cells: u64) -> ColumnCard {
+        const MIN_TABLES: usize = 3;
         card.number.iter_mut().for_each(|number| number.values.clear());
         let Some(category) = card.category.take() else { return card };
-        let is_common =
-            |value: &&String| self.words.get(*value).is_some_and(|cells| *cells >= min_cells);
+        let tables = self.texts_by_table().unwrap_or_default();
+        let is_common = |value: &&String| match self.words.get(*value) {
+            Some(cells) => *cells >= min_cells,
+            None => tables.iter().filter(|texts| texts.contains(value)).count() >= MIN_TABLES,
+        };
         let mut common = Vec::from_iter(category.values.iter().filter(is_common).cloned());
-        // Consecutive whole numbers, such as 0 and 1, say no more than their bounds.
-        let codes: Option<BTreeSet<i64>> =
-            category.values.iter().map(|value| value.parse().ok()).collect();
-        let is_run = codes
-            .is_some_and(|codes| codes.iter().zip(codes.iter().skip(1)).all(|(a, b)| a + 1 == *b));
-        if is_run || common.len() == category.values.len() {
+        if common.len() == category.values.len() {
             return ColumnCard { category: Some(category), ..card };
         }
         common.push("(other)".to_owned());
