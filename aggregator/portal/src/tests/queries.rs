@@ -160,11 +160,14 @@ async fn an_answer_goes_only_to_its_submitter_operators_and_auditors() {
     let audit_log = site.store.audit_log().await.unwrap();
     assert!(audit_log.last().unwrap().contains("evidence-given"), "{audit_log:?}");
 
-    // Entering the same query again shows the stored answer. "Run again" instead creates a new job, which has the same
+    // Entering the same query again links to the stored answer. "Run again" instead creates a new job, which has the same
     // privacy cost as the first.
     let bob = site.sign_in("researcher/bob").await;
     let known = site.get(&form_url(SQL), &bob).await;
-    assert!(known.contains("at no further cost") && known.contains(&answer_url), "{known}");
+    assert!(
+        known.contains("which costs nothing, may be outdated") && known.contains(&answer_url),
+        "{known}"
+    );
     let repeated = site.post(&format!("{answer_url}/again"), &bob, "").await;
     let new = header(&repeated, "location");
     assert!(new.starts_with("/answers/query-") && new != answer_url, "{repeated}");

@@ -78,8 +78,10 @@ impl<'a> Sources<'a> {
         }
         let settings_error = |e: toml::ser::Error| SimulationError::Settings(e.to_string());
         let text = toml::to_string(&scenario).map_err(settings_error)?;
-        // Tables are copied with only the columns that their cells read.
-        let key = (text.clone(), used);
+        // Tables are copied with only the columns that their cells read, and the one that keeps a person's rows together.
+        let person = scenario.get("partition").and_then(|partition| partition.get("keep_together"));
+        let person = person.and_then(Value::as_str).map(str::to_owned);
+        let key = (text.clone(), used.with(&person));
         if let Some(source) = self.by_scenario.get(&key) {
             return Ok(Arc::clone(source));
         }
