@@ -37,6 +37,7 @@ static STATEMENT: LazyLock<PrivacyStatement> = LazyLock::new(|| {
         noise: Default::default(),
         count_noise: None,
         compact: None,
+        rounding: None,
         exact: false,
         apart: false,
         fallback_survivors: None,

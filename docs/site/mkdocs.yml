@@ -47,6 +47,7 @@ extra:
       - docs/trust/privacy.md
       - docs/trust/promises.md
       - docs/trust/sensitivity.md
+      - docs/trust/rounding.md
       - docs/agency/what-leaves.md
       - docs/trust/roster.md
     Reference:

@@ -45,8 +45,8 @@ pub use lanes::{
     from_lane_pairs, from_lanes, from_narrow_lanes, to_lane_pairs, to_lanes, to_narrow_lanes,
 };
 pub use mechanism::{
-    Compact, Encoding, Grid, Mechanism, NoiseScope, Release, ReleaseParameters, discrete_sum_tau,
-    sample_size_bound,
+    Compact, Encoding, Grid, Mechanism, NoiseScope, Release, ReleaseParameters, Rounding,
+    discrete_sum_tau, sample_size_bound,
 };
 pub use noise::{DiscreteGaussian, PreparedNoise, total_variation_bound};
 pub use poisson::poisson_sample;

@@ -5,6 +5,8 @@
 //! the published sum. The rotation uses only `+ - *` and one square root in a fixed order, so results are bit-identical
 //! on all platforms.
 
+use std::ops::Range;
+
 use aes::Aes256;
 use ctr::Ctr128BE;
 use ctr::cipher::{KeyIvInit as _, StreamCipher as _};
@@ -12,6 +14,17 @@ use ctr::cipher::{KeyIvInit as _, StreamCipher as _};
 /// Base-2 logarithm of the maximum block size. 2^20 coordinates take eight megabytes, so a block still fits in the CPU
 /// cache during the widest butterfly stages.
 const MAX_LOG_BLOCK: u32 = 20;
+
+/// Bound on how much floating-point error in the rotation adds to the L2 change that one privacy unit causes, relative
+/// to the clip norm. The rotation applies at most two Hadamard transforms. A transform has at most 20 levels of
+/// additions and one scaling. Each of these has an error of at most u = 2^-53 relative to the vector's L2 norm, so 24 u
+/// per transform is a safe bound. Each of the sums over two neighbouring datasets thus errs by at most `2 * 24 u` of
+/// its norm, which is at most 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7, which leaves room for
+/// two roundings in scaling the count of adaptive clipping.
+pub(crate) const ROTATION_ERROR: f64 = 1e-6;
+
+/// Adding and subtracting this number rounds an `f64` below 2^51 to the nearest integer, without a branch.
+const ROUNDING_OFFSET: f64 = (3_u64 << 51) as f64;
 
 /// A rotation of vectors of one length.
 ///
@@ -52,13 +65,34 @@ impl Rotation {
 
     /// Undoes [`Rotation::forward`], up to the rounding of f64.
     pub fn inverse(&self, vector: &mut [f64]) {
+        self.invert_blocks(0, vector);
+    }
+
+    /// Returns the consecutive ranges of coordinates that can be restored separately. Each has at most two blocks.
+    pub fn segments(&self) -> impl DoubleEndedIterator<Item = Range<usize>> + Clone + use<> {
+        let (len, block) = (self.len, Self::block_size(self.len).max(1));
+        let count = len / block;
+        (0..count).map(move |i| i * block..if i + 1 < count { (i + 1) * block } else { len })
+    }
+
+    /// Restores one of the [segments](Self::segments) of a sum in compact encoding: multiplies its `steps` by `step`, undoes
+    /// the rotation, and rounds to integers. The result is what wide encoding would have given, up to the rounding.
+    pub fn restore(&self, first: usize, steps: Vec<i64>, step: i64) -> Vec<i64> {
+        // Both conversions reuse the vector's memory.
+        let mut values: Vec<f64> = steps.into_iter().map(|steps| steps as f64).collect();
+        self.invert_blocks(first, &mut values);
+        values.into_iter().map(|value| nearest_integer(value * step as f64)).collect()
+    }
+
+    /// Inverts the blocks that lie within `values`, which start at the coordinate `first`.
+    fn invert_blocks(&self, first: usize, values: &mut [f64]) {
         let starts: Vec<usize> = self.block_starts().collect();
         for (index, start) in starts.into_iter().enumerate().rev() {
-            let Some(block) = vector.get_mut(start..start + Self::block_size(self.len)) else {
-                return;
-            };
-            hadamard(block);
-            self.flip_signs(index, block);
+            let Some(offset) = start.checked_sub(first) else { return };
+            if let Some(block) = values.get_mut(offset..offset + Self::block_size(self.len)) {
+                hadamard(block);
+                self.flip_signs(index, block);
+            }
         }
     }
 
@@ -90,6 +124,11 @@ impl Rotation {
     }
 }
 
+/// Rounds a number whose magnitude is below 2^51.
+pub(crate) fn nearest_integer(value: f64) -> i64 {
+    ((value + ROUNDING_OFFSET).to_bits() as i64).wrapping_sub(ROUNDING_OFFSET.to_bits() as i64)
+}
+
 /// Number of coordinates per tile. All butterfly stages that fit within a tile run on one tile at a time, so that they
 /// take one pass through the caches.
 const TILE_SIZE: usize = 1 << 12;
@@ -107,18 +146,36 @@ fn hadamard(block: &mut [f64]) {
     block.iter_mut().for_each(|v| *v *= factor);
 }
 
-/// Applies the butterfly stages that pair coordinates at the distances `first`, `2 * first`, `4 * first` and so on.
+/// Applies the butterfly stages that pair coordinates at the distances `first`, `2 * first`, `4 * first` and so on. Two stages
+/// share a pass through memory, which changes no addition.
 fn butterfly_stages(values: &mut [f64], first: usize) {
     let mut half = first;
-    while half < values.len() {
-        for pair in values.chunks_exact_mut(half * 2) {
-            let (low, high) = pair.split_at_mut(half);
-            for (a, b) in low.iter_mut().zip(high) {
-                (*a, *b) = (*a + *b, *a - *b);
+    // A loop over single values could not be vectorised.
+    if half == 1 && values.len() >= 4 {
+        values.as_chunks_mut().0.iter_mut().for_each(|four| *four = two_stages(*four));
+        half = 4;
+    }
+    while 4 * half <= values.len() {
+        for group in values.chunks_exact_mut(4 * half) {
+            let (low, high) = group.split_at_mut(2 * half);
+            let ((a, b), (c, d)) = (low.split_at_mut(half), high.split_at_mut(half));
+            for (((a, b), c), d) in a.iter_mut().zip(b).zip(c).zip(d) {
+                [*a, *b, *c, *d] = two_stages([*a, *b, *c, *d]);
             }
         }
-        half *= 2;
+        half *= 4;
     }
+    if half < values.len() {
+        let (low, high) = values.split_at_mut(half);
+        for (a, b) in low.iter_mut().zip(high) {
+            (*a, *b) = (*a + *b, *a - *b);
+        }
+    }
+}
+
+fn two_stages([a, b, c, d]: [f64; 4]) -> [f64; 4] {
+    let (a, b, c, d) = (a + b, a - b, c + d, c - d);
+    [a + c, b + d, a - c, b - d]
 }
 
 #[cfg(test)]
@@ -138,16 +195,37 @@ mod tests {
         assert!((v[0] - 4.0 / root).abs() < 1e-15 && (v[1] - 2.0 / root).abs() < 1e-15);
     }
 
+    /// Stored jobs are verified with this transform, so its bits must stay those of the textbook order.
     #[test]
-    fn tiled_transform_matches_untiled() {
-        let n = 4 * TILE_SIZE;
-        let v: Vec<f64> = (0..n).map(|i| ((i * 7919) % 101) as f64).collect();
-        let (mut a, mut b) = (v.clone(), v);
-        hadamard(&mut a);
-        butterfly_stages(&mut b, 1);
-        let factor = 1.0 / (n as f64).sqrt();
-        b.iter_mut().for_each(|x| *x *= factor);
-        assert_eq!(a, b);
+    fn transform_has_the_bits_of_one_stage_after_another() {
+        for n in (0..16).map(|log| 1_usize << log) {
+            let mut found: Vec<f64> = (0..n).map(|i| ((i * 7919) % 101) as f64 / 7.0).collect();
+            let mut expected = found.clone();
+            hadamard(&mut found);
+            for half in (0..n.ilog2()).map(|stage| 1 << stage) {
+                for low in (0..n).filter(|at| at & half == 0) {
+                    let (a, b) = (expected[low], expected[low + half]);
+                    (expected[low], expected[low + half]) = (a + b, a - b);
+                }
+            }
+            expected.iter_mut().for_each(|x| *x *= 1.0 / (n as f64).sqrt());
+            assert!(found == expected, "{n}");
+        }
+    }
+
+    #[test]
+    fn segments_are_restored_separately() {
+        let block = 1 << MAX_LOG_BLOCK;
+        for len in [1, 5000, 2 * block, 2 * block + 77] {
+            let rotation = Rotation::new(len, [3; 32]);
+            let steps: Vec<i64> = (0..len as i64).map(|i| i * 7919 % 401 - 200).collect();
+            let mut whole: Vec<f64> = steps.iter().map(|steps| *steps as f64).collect();
+            rotation.inverse(&mut whole);
+            let restore =
+                |range: Range<usize>| rotation.restore(range.start, steps[range].to_vec(), 9);
+            let expected = whole.iter().map(|value| (value * 9.0).round_ties_even() as i64);
+            assert!(rotation.segments().flat_map(restore).eq(expected), "{len}");
+        }
     }
 
     /// A vector concentrated in one coordinate, the worst case for clamping, is spread as evenly as randomness allows.

@@ -36,6 +36,8 @@ def noise(release):
         # Coarser where sums would not fit. Any scale has its sensitivity, so the stated one will do.
         scale = release["scale"]
     unit = scale * p["clip_norm"] * (1 + float_error(p))
+    if p.get("rounding"):
+        unit *= 1 + 1e-6
     sensitivity = unit + root
     if compact:
         # Rounding adds this much at most, but for a chance of beta = 1e-15.
@@ -47,6 +49,8 @@ def noise(release):
         sensitivity = release["scale"] * p["clip_norm"]
     honest = p["min_survivors"] - max(1, p["colluders"])
     share = max(3.0, p["noise_multiplier"] * sensitivity / math.sqrt(honest))
+    # With three rounding steps in a share's deviation, rounding after the noise costs less than 1e-37 for each value.
+    assert 3 * release.get("step", 1) <= share * (1 + 1e-9)
     return sensitivity, share
 
 

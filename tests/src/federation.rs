@@ -43,9 +43,10 @@ impl Federation {
         let mut aggregator = Aggregator::init(root.path());
         let file = aggregator.dir().join("aggregator.toml");
         let text = std::fs::read_to_string(&file).expect("the configuration");
-        if let Some(text) = configure(aggregator.dir(), &text) {
-            std::fs::write(&file, text).expect("the configuration");
-        }
+        // Many tests kill a node for good, and must not wait five minutes for its return.
+        let text = text.replace("resume_seconds = 300", "resume_seconds = 10");
+        let text = configure(aggregator.dir(), &text).unwrap_or(text);
+        std::fs::write(&file, text).expect("the configuration");
         aggregator.serve();
         let nodes = agencies.iter().map(|agency| Node::new(agency, root.path())).collect();
         let federation = Self { aggregator, nodes, root };

@@ -32,6 +32,8 @@ struct State {
     closed: AtomicBool,
     /// Bytes that may still pass towards the aggregator before all connections are cut. `u64::MAX` means no limit.
     bytes_until_cut: AtomicU64,
+    /// If not 0, each connection is cut when it has carried this many bytes from the aggregator.
+    max_bytes_down: AtomicU64,
     bytes_up: AtomicU64,
     connections: AtomicU32,
     open_streams: Mutex<Vec<TcpStream>>,
@@ -111,6 +113,11 @@ impl LossyRelay {
     /// Cuts all connections once, after they have together carried `bytes` more bytes towards the aggregator.
     pub fn cut_after(&self, bytes: u64) {
         self.state.bytes_until_cut.store(bytes, Ordering::SeqCst);
+    }
+
+    /// Cuts each connection when it has carried `bytes` from the aggregator, as some gateways do.
+    pub fn limit_connections(&self, bytes: u64) {
+        self.state.max_bytes_down.store(bytes, Ordering::Relaxed);
     }
 
     /// Cuts every connection now.
@@ -205,6 +212,7 @@ impl State {
         mut to: TcpStream,
         to_aggregator: bool,
     ) {
+        let mut carried = 0;
         for (due, chunk) in chunks {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
             let length = chunk.len();
@@ -214,6 +222,11 @@ impl State {
             }
             while self.stalled.load(Ordering::Relaxed) {
                 std::thread::sleep(POLL_INTERVAL);
+            }
+            carried += length as u64;
+            if !to_aggregator && (1..carried).contains(&self.max_bytes_down.load(Ordering::Relaxed))
+            {
+                break;
             }
             let mut data = chunk.as_slice();
             if to_aggregator {

@@ -29,6 +29,9 @@ use crate::planning::selection::standing;
 use crate::view::{View, stored_job};
 use crate::{catalogue, projects, studies, unix_now};
 
+/// A submitter is told of a job's traffic from this many bytes for each agency on.
+const MIN_NOTED_BYTES: u64 = 10_000_000;
+
 /// Maximum number of jobs per user, counting waiting and running jobs together.
 const MAX_QUEUED_JOBS_PER_USER: usize = 100;
 
@@ -287,6 +290,8 @@ pub async fn preview(
     notes.extend(
         ResourceEstimate::from_plan(&plan, &spec.training, Capacity::default().uploads).to_note(),
     );
+    let traffic = Some(plan.traffic()).filter(|traffic| traffic.total_bytes >= MIN_NOTED_BYTES);
+    notes.extend(traffic.map(|traffic| note!("traffic", "{}", traffic.describe())));
     let enrolled_agencies: Vec<String> =
         store.agencies().await?.into_iter().map(|a| a.name).collect();
     let unenrolled_agencies = spec.agencies.iter().filter(|a| !enrolled_agencies.contains(a));

@@ -12,7 +12,7 @@ use tributary_wire::limits::MAX_OFFER_BYTES;
 use tributary_wire::reasons::RefusalReason;
 use tributary_wire::session::{
     Checkpoint, FromNode, Hello, JobDecision, JobEnd, JobOffer, JobOutcome, JobStart, RefusalCode,
-    RefusalDetail, Secagg, StateChunk, ToNode,
+    RefusalDetail, Secagg, StateChunk, StateProgress, ToNode,
 };
 
 use crate::event::{Effect, Event, Refusal, Resume};
@@ -163,10 +163,12 @@ impl Bridge {
             Some(r) => Resume {
                 completed: Some(r.next_round),
                 epoch: r.epoch,
-                upload: r.upload,
+                process: hello.process,
+                attempt: r.attempt,
+                state: r.state,
                 used: (r.next_round, r.used),
             },
-            None => Resume::default(),
+            None => Resume { process: hello.process, ..Resume::default() },
         }
     }
 
@@ -175,7 +177,7 @@ impl Bridge {
     /// assumed to hold the keys of `epoch`.
     pub fn resume_query(&self, hello: &Hello, epoch: u32) -> Resume {
         let reported = self.resume(hello);
-        if reported == Resume::default() && hello.waiting_jobs.contains(&self.job) {
+        if reported.completed.is_none() && hello.waiting_jobs.contains(&self.job) {
             return Resume { completed: Some(0), epoch: Some(epoch), ..reported };
         }
         reported
@@ -186,6 +188,7 @@ impl Bridge {
         match frame {
             FromNode::Hello(_)
             | FromNode::Heartbeat
+            | FromNode::Leaving
             | FromNode::Ledger(_)
             | FromNode::Limits(_)
             | FromNode::Card(_)
@@ -233,17 +236,24 @@ impl Bridge {
                 let frame = Secagg { job: self.job, frame: frame.clone() };
                 Some((*node, vec![ToNode::Secagg(frame)]))
             }
-            Effect::State { node, completed, state, certificate } => {
+            Effect::State { node, completed, state, certificate, received } => {
                 let (state, certificate) = (state.clone(), certificate.clone());
                 let round = completed.saturating_sub(1);
                 let newest = StateTransfer { job: self.job, round, state, certificate };
-                Some((*node, newest.frames()))
+                Some((*node, newest.frames(*received)))
             }
-            Effect::Start(node) => {
-                Some((*node, self.start.iter().flat_map(StateTransfer::frames).collect()))
+            Effect::Start(node, received) => {
+                // The states arrive in order, so the node has those before the interrupted one.
+                let first =
+                    self.start.iter().position(|state| state.received_chunks(*received) > 0);
+                let rest = self.start.iter().skip(first.unwrap_or(0));
+                Some((*node, rest.flat_map(|state| state.frames(*received)).collect()))
             }
-            Effect::RequestState(node) => {
-                Some((*node, vec![ToNode::StateRequest { job: self.job }]))
+            &Effect::RequestState(node, first_chunk) => {
+                Some((node, vec![ToNode::StateRequest { job: self.job, first_chunk }]))
+            }
+            &Effect::Resumed(node, continues) => {
+                Some((node, vec![ToNode::Resumed { job: self.job, continues }]))
             }
             Effect::Idle(node, text) => {
                 Some((*node, vec![ToNode::Idle { text: Text::clipped(text) }]))
@@ -264,10 +274,16 @@ impl Bridge {
 }
 
 impl StateTransfer {
-    /// Splits the state into frames. They share its buffer, so sending to many nodes copies nothing.
-    fn frames(&self) -> Vec<ToNode> {
+    /// Splits the rest of the state into frames. They share its buffer, so sending to many nodes copies nothing.
+    fn frames(&self, received: Option<StateProgress>) -> Vec<ToNode> {
         let chunks = StateChunk::split(self.job, self.round, &self.state, &self.certificate);
-        chunks.map(ToNode::StateChunk).collect()
+        chunks.skip(self.received_chunks(received)).map(ToNode::StateChunk).collect()
+    }
+
+    /// Returns how many chunks of this state a node has.
+    fn received_chunks(&self, received: Option<StateProgress>) -> usize {
+        let same = received.filter(|part| (part.job, part.round) == (self.job, self.round));
+        same.map_or(0, |part| part.chunks as usize)
     }
 }
 
@@ -281,6 +297,7 @@ pub fn job_of(frame: &FromNode) -> Option<[u8; 32]> {
         FromNode::HeldState(held) => Some(held.job),
         FromNode::Hello(_)
         | FromNode::Heartbeat
+        | FromNode::Leaving
         | FromNode::Ledger(_)
         | FromNode::Limits(_)
         | FromNode::Card(_)
@@ -359,12 +376,41 @@ mod tests {
     }
 
     #[test]
+    fn an_interrupted_state_is_continued_only_if_it_is_the_same() {
+        let state = Bytes::from(vec![7; 3 * MAX_STATE_CHUNK_BYTES]);
+        let transfer = |job| StateTransfer {
+            job: [job; 32],
+            round: 2,
+            state: state.clone(),
+            certificate: vec![9],
+        };
+        let bridge = Bridge { start: vec![transfer(7), transfer(8)], ..bridge() };
+        let sent = |job, round| {
+            let received = Some(StateProgress { job: [job; 32], round, chunks: 2 });
+            let (_, frames) = bridge.frames(&Effect::Start(NodeIndex(0), received)).unwrap();
+            let name = |frame| match frame {
+                ToNode::StateChunk(chunk) => (chunk.job[0], chunk.index),
+                other => panic!("{other:?}"),
+            };
+            frames.into_iter().map(name).collect::<Vec<_>>()
+        };
+        assert_eq!(sent(7, 2), [(7, 2), (8, 0), (8, 1), (8, 2)]);
+        assert_eq!(sent(8, 2), [(8, 2)]);
+        assert_eq!((sent(8, 1).len(), sent(9, 2).len()), (6, 6));
+    }
+
+    #[test]
     fn state_chunks_share_the_states_buffer() {
         let bridge = bridge();
         let state = Bytes::from(vec![7; 2 * MAX_STATE_CHUNK_BYTES + 5]);
         let (completed, certificate) = (3, vec![9]);
-        let effect =
-            Effect::State { node: NodeIndex(2), completed, state: state.clone(), certificate };
+        let effect = Effect::State {
+            node: NodeIndex(2),
+            completed,
+            state: state.clone(),
+            certificate,
+            received: None,
+        };
         let (node, frames) = bridge.frames(&effect).unwrap();
         assert_eq!((node, frames.len()), (NodeIndex(2), 3));
         for (i, frame) in frames.into_iter().enumerate() {

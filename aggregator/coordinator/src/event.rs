@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tributary_ledger::{Entry, Head};
 use tributary_secagg::{Blob, DEFAULT_UPLOADS, Identity, NodeIndex, Scratch};
 use tributary_wire::reasons::{EndReason, RefusalReason};
-use tributary_wire::session::{HeldState, ReportCode, UsedNumbers};
+use tributary_wire::session::{AttemptProgress, HeldState, ReportCode, StateProgress, UsedNumbers};
 
 use crate::progress::Progress;
 
@@ -31,10 +31,24 @@ pub struct Timeouts {
     pub step: u64,
     /// Time for one phase of an attempt in which nodes may be training, uploading or fetching the sum.
     pub train: u64,
+    /// Time for which an attempt that agencies have paid for waits for a node that it needs.
+    pub resume: u64,
     /// Time for enough agencies to reconnect.
     pub rejoin: u64,
     /// The operator's ceiling on the time for which nodes that are still computing can extend a round.
     pub max_computing: Option<u64>,
+}
+
+impl Timeouts {
+    /// Returns how long an attempt waits for a node whose connection has broken, if it could go on without that node.
+    pub(crate) fn reconnection(&self) -> u64 {
+        self.step / 3
+    }
+
+    /// Returns how long a paid attempt waits for a node without which it would fail.
+    pub(crate) fn needed_node(&self) -> u64 {
+        self.resume.min(self.rejoin).max(self.reconnection())
+    }
 }
 
 /// The resources and settings that a driver provides for a coordinator's lifetime.
@@ -53,27 +67,38 @@ pub struct Setup {
 pub struct Capacity {
     /// Threads that unmask and hash.
     pub threads: NonZeroUsize,
-    /// The number of concurrent uploads, each of which is kept in scratch space until it is complete. If uploads stall,
-    /// further uploads are admitted, up to `3 * uploads` in total.
+    /// The number of concurrent uploads that is always allowed. Each is kept in scratch space until it is complete. If uploads
+    /// stall, up to twice as many more are admitted.
     pub uploads: NonZeroUsize,
-    /// More than `uploads` nodes may upload concurrently as long as their vectors total at most this many bytes. This
-    /// saves the round trips that would be needed to admit small uploads a few at a time.
+    /// More nodes may upload concurrently as long as their vectors total at most this many bytes. This saves the round
+    /// trips that would be needed to admit small uploads a few at a time.
     pub small_upload_bytes: u64,
+    /// The scratch space on disk, in bytes, that further uploads may take, so that no link idles.
+    pub scratch_bytes: u64,
 }
 
 impl Capacity {
+    /// Each upload of a large vector holds an open file and a connection's buffers. With this many, the aggregator's own link
+    /// is usually the limit.
+    const MAX_LARGE_UPLOADS: u64 = 64;
+
     /// Returns the number of concurrent uploads that are allowed if each vector has `bytes` bytes.
     pub fn concurrent_uploads(&self, bytes: u64) -> NonZeroUsize {
-        let fitting_uploads =
-            usize::try_from(self.small_upload_bytes / bytes.max(1)).unwrap_or(usize::MAX);
-        NonZeroUsize::new(fitting_uploads)
-            .map_or(self.uploads, |fitting_uploads| fitting_uploads.max(self.uploads))
+        let on_disk = (self.scratch_bytes / bytes.max(1)).min(Self::MAX_LARGE_UPLOADS);
+        let fitting = on_disk.max(self.small_upload_bytes / bytes.max(1));
+        let fitting = NonZeroUsize::new(usize::try_from(fitting).unwrap_or(usize::MAX));
+        fitting.map_or(self.uploads, |fitting| fitting.max(self.uploads))
     }
 }
 
 impl Default for Capacity {
     fn default() -> Self {
-        Self { threads: NonZeroUsize::MIN, uploads: DEFAULT_UPLOADS, small_upload_bytes: 4 << 20 }
+        Self {
+            threads: NonZeroUsize::MIN,
+            uploads: DEFAULT_UPLOADS,
+            small_upload_bytes: 4 << 20,
+            scratch_bytes: 0,
+        }
     }
 }
 
@@ -84,9 +109,12 @@ pub struct Resume {
     pub completed: Option<u32>,
     /// The key epoch (numbered key agreement) whose pairwise keys the node holds.
     pub epoch: Option<u32>,
-    /// The context hash of an attempt whose masked vector the node still holds, so that an interrupted upload can
-    /// resume.
-    pub upload: Option<[u8; 32]>,
+    /// Identifies the node's process. Only the process that has joined an attempt has its secrets.
+    pub process: Option<[u8; 16]>,
+    /// The attempt in which the node is, if any.
+    pub attempt: Option<AttemptProgress>,
+    /// The part that the node has of a state whose transfer was interrupted.
+    pub state: Option<StateProgress>,
     /// The round that the node reported, and the attempt and epoch numbers that it had used by then.
     pub used: (u32, UsedNumbers),
 }
@@ -110,15 +138,17 @@ pub enum Refusal {
 pub enum Event {
     /// A node has connected.
     Connected(NodeIndex, Resume),
-    /// A node has disconnected.
+    /// A node has stopped.
     Disconnected(NodeIndex),
+    /// A node's connection has ended without notice, so the node may be back in a moment.
+    SessionLost(NodeIndex),
     /// A node accepted the offer.
     Accepted(NodeIndex),
     /// A node refused or deferred the offer.
     Refused(NodeIndex, Refusal, RefusalReason),
     /// A frame of the secure-aggregation protocol.
     Secagg(NodeIndex, Bytes),
-    /// A node is still computing for the running attempt.
+    /// A node is still computing or downloading for the running attempt.
     Computing(NodeIndex),
     /// A part of a node's answer to [`Effect::RequestState`].
     HeldState(NodeIndex, HeldState),
@@ -207,11 +237,15 @@ pub enum Effect {
         state: Bytes,
         /// Certificate that carries the state's hash.
         certificate: Vec<u8>,
+        /// What the node has of an interrupted transfer, which is not sent again.
+        received: Option<StateProgress>,
     },
-    /// Send the initial state, taken from the job that this job continues, to a node that may lack it.
-    Start(NodeIndex),
-    /// Ask a node for its newest certified state.
-    RequestState(NodeIndex),
+    /// Send the initial state, taken from the job that this job continues, to a node that may lack all or the rest of it.
+    Start(NodeIndex, Option<StateProgress>),
+    /// Ask a node for its newest certified state, from the chunk with this index.
+    RequestState(NodeIndex, u32),
+    /// Tell a node that has reconnected whether it is still in the attempt that it has named.
+    Resumed(NodeIndex, bool),
     /// Tell a node why it takes no part in the running attempt.
     Idle(NodeIndex, String),
     /// Close a node's session, with the reason.

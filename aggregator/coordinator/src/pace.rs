@@ -30,6 +30,8 @@ struct Round {
     duration: Duration,
     /// For each agency, the time for which the round waited for nobody else.
     awaited: BTreeMap<String, Duration>,
+    /// The part of that time in which vectors were moving.
+    awaited_transfers: BTreeMap<String, Duration>,
 }
 
 impl Pace {
@@ -46,6 +48,9 @@ impl Pace {
             }
             if let (JobPhase::Round, [agency]) = (progress.phase, progress.waiting_for.as_slice()) {
                 *self.running.awaited.entry(agency.clone()).or_default() += elapsed;
+                if progress.is_transferring {
+                    *self.running.awaited_transfers.entry(agency.clone()).or_default() += elapsed;
+                }
             }
             if progress.round > last.round {
                 self.recent.push_front(std::mem::take(&mut self.running));
@@ -55,7 +60,17 @@ impl Pace {
         let total: Duration = self.recent.iter().map(|round| round.duration).sum();
         let mean = total.checked_div(self.recent.len() as u32).filter(|mean| !mean.is_zero());
         let round_millis = mean.and_then(|mean| u64::try_from(mean.as_millis()).ok());
-        Progress { round_millis, slowest: self.slowest(total), ..progress }
+        let slowest = self.slowest(total);
+        let slowest_is_link = slowest.as_ref().is_some_and(|agency| self.is_link(agency));
+        Progress { round_millis, slowest, slowest_is_link, ..progress }
+    }
+
+    /// Whether the recent rounds have waited for an agency's transfers more than for its computing.
+    fn is_link(&self, agency: &str) -> bool {
+        let all: Duration = self.recent.iter().filter_map(|round| round.awaited.get(agency)).sum();
+        let transfers: Duration =
+            self.recent.iter().filter_map(|round| round.awaited_transfers.get(agency)).sum();
+        transfers > all / 2
     }
 
     /// Returns the agency for which the recent rounds waited alone for most of their `total` time. Each round counts for
@@ -80,12 +95,17 @@ mod tests {
     /// Runs rounds in which all agencies need one second, and `va` the given number of further seconds. An outage of an
     /// hour precedes each round.
     fn run(delays: &[u64]) -> Progress {
+        run_step(delays, false)
+    }
+
+    fn run_step(delays: &[u64], is_transferring: bool) -> Progress {
         let (mut pace, mut now, mut result) = (Pace::default(), 0, Progress::default());
         for (round, delay) in (0..).zip(delays) {
             let mut step = |seconds, phase, round, awaited: &[&str]| {
                 now += seconds;
                 let waiting_for = awaited.iter().map(|name| (*name).to_owned()).collect();
-                let progress = Progress { phase, round, waiting_for, ..Progress::default() };
+                let progress =
+                    Progress { phase, round, waiting_for, is_transferring, ..Progress::default() };
                 pace.measure(Duration::from_secs(now), progress)
             };
             step(0, JobPhase::Waiting, round, &["nih"]);
@@ -101,6 +121,7 @@ mod tests {
     fn pace_ignores_outages_and_names_only_an_agency_that_is_slow_in_many_rounds() {
         let slow = run(&[9; 6]);
         assert_eq!((slow.round_millis, slow.slowest.as_deref()), (Some(10_000), Some("va")));
+        assert!(!slow.slowest_is_link && run_step(&[9; 6], true).slowest_is_link);
         assert_eq!(run(&[9; 4]).slowest, None);
         assert_eq!(run(&[0, 0, 0, 500, 0, 0]).slowest, None);
         let recovered = run(&[[9; 20], [0; 20]].concat());

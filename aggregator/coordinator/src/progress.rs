@@ -70,6 +70,15 @@ pub struct Progress {
     /// The agency for which the recent rounds have mostly waited, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slowest: Option<String>,
+    /// Whether the rounds have waited for that agency's transfers more than for its computing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub slowest_is_link: bool,
+    /// Whether the current step moves vectors. Only [`Pace`](crate::Pace) reads this.
+    #[serde(skip)]
+    pub is_transferring: bool,
+    /// For each agency whose vector is missing from certified rounds, the number of those rounds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub missed_rounds: BTreeMap<String, u32>,
 }
 
 /// The agencies without which a job has too little of its weight, or no labels for a target.

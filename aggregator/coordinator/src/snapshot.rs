@@ -65,6 +65,9 @@ pub struct Snapshot {
     /// Roster indices of the agencies that the latest attempt lost, if that left too little weight.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub weight_dropouts: Vec<u16>,
+    /// The roster index of each agency whose vector is missing from certified rounds, with the number of those rounds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed_rounds: Vec<(u16, u32)>,
     /// The noisy count of usable records with which a user has let the job go on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_records: Option<AcceptedCount>,

@@ -12,6 +12,7 @@ mod keying;
 mod memory;
 mod pauses;
 mod recovery;
+mod resumption;
 mod short_rounds;
 mod stalling;
 mod stopping;

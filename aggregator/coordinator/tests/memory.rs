@@ -1,5 +1,5 @@
-//! Tests that a coordinator keeps only the packed sum and a few chunks in memory, and all other model-sized data in
-//! scratch space.
+//! Tests that a coordinator keeps only the packed sum, a rotated segment and a few chunks in memory, and all other
+//! model-sized data in scratch space.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -13,11 +13,14 @@ use crate::common::{Federation, TIMEOUTS};
 const ALL_EVENTS: usize = 100_000;
 
 #[test]
-fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
+fn peak_memory_of_a_round_is_the_sum_plus_a_segment_and_a_few_chunks() {
     let mut f = Federation::with_hidden("[1200, 1200]");
     let model_bytes = 4 * f.job.plan().layout.total();
     let main_operation = f.job.plan().main();
     let sum_bytes = main_operation.lanes().packed_bytes(main_operation.vector_len as usize);
+    // A segment has under 2^21 values of eight bytes, however large the model is.
+    let segment = main_operation.rotation(0).unwrap().segments().last().unwrap();
+    let needed_bytes = sum_bytes + 8 * segment.len();
     // Reset the peak, because the initial parameters are generated in memory.
     take_peak_bytes();
     assert!(take_peak_bytes() < model_bytes / 20, "the initial parameters must not stay in memory");
@@ -41,7 +44,7 @@ fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     // The allowance is ten chunks at four bytes per lane.
     let (peak, chunk_allowance_bytes) = (take_peak_bytes(), 10 * 4 * CHUNK_LANES);
     assert!(
-        sum_bytes < peak && peak < sum_bytes + chunk_allowance_bytes,
+        needed_bytes < peak && peak < needed_bytes + chunk_allowance_bytes,
         "{peak} bytes for a sum of {sum_bytes}"
     );
     assert!(

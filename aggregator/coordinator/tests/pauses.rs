@@ -39,7 +39,7 @@ fn in_the_middle_of_an_upload() -> Federation {
 #[test]
 fn upload_resumes_at_the_next_missing_chunk() {
     let mut f = in_the_middle_of_an_upload();
-    f.disconnect(0);
+    f.reset(0);
     f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step / 4);
     assert_eq!(f.entries(KIND_ROUND).len(), 1, "the round must wait for the disconnected node");
@@ -66,7 +66,7 @@ fn upload_resumes_at_the_next_missing_chunk() {
 fn node_is_dropped_if_it_reconnects_late_or_lost_its_vector() {
     for lost_vector in [false, true] {
         let mut f = in_the_middle_of_an_upload();
-        f.disconnect(0);
+        f.reset(0);
         f.run(ALL_EVENTS);
         if lost_vector {
             f.connect(0);
@@ -82,7 +82,7 @@ fn node_is_dropped_if_it_reconnects_late_or_lost_its_vector() {
 }
 
 #[test]
-fn disconnect_outside_the_upload_drops_the_node_immediately() {
+fn a_node_that_stops_is_dropped_immediately() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);

@@ -71,7 +71,8 @@ fn node_that_keeps_reporting_charges_does_not_end_the_job() {
     f.restart();
     for attempts in 2..8 {
         let used = UsedNumbers { epoch: 1, next_attempt: attempts, charged_attempts: attempts };
-        let resume = Resume { completed: Some(2), epoch: Some(1), upload: None, used: (2, used) };
+        let resume =
+            Resume { completed: Some(2), epoch: Some(1), used: (2, used), ..Resume::default() };
         f.queue_event(Event::Connected(NodeIndex(0), resume));
         f.run(ALL_EVENTS);
     }

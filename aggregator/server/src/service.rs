@@ -76,6 +76,11 @@ impl Federation for FederationService {
             hello.ok_or_else(|| Status::invalid_argument("the node sent no hello frame"))?;
         let hello = match FromNode::try_from(hello) {
             Ok(FromNode::Hello(hello)) => hello,
+            Ok(FromNode::Computing(job)) => {
+                // The node repeats this report, so one that finds the hub busy or stopping may be lost.
+                let _ = self.hub.try_send((FromSession::Computing { agency, job }, None));
+                return Ok(Box::pin(tokio_stream::empty()));
+            }
             Ok(_) => {
                 return Ok(refusal_stream(
                     SessionRefusalCode::BadHello,

@@ -87,6 +87,7 @@ mod tests {
                 noise: Default::default(),
                 count_noise: None,
                 compact: None,
+                rounding: None,
                 exact: true,
                 apart: false,
                 fallback_survivors: None,

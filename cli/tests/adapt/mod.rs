@@ -210,7 +210,14 @@ fn adapted_model_carries_the_strength_that_suits_the_agency() {
     }
     let agency = Agency::new();
     agency.adapt("shared own.csv --learning-rate 0.02 --passes 6 --no-alone --out narrow");
-    agency.write_table("other.csv", 0..40, "QZ#XJ%KW&V");
+    // No model can predict evenly used letters, so confident adapters do harm. One fixed answer could suit them by chance.
+    let letters = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ#%&";
+    let row = |number: usize| {
+        let letter = |at| char::from(letters[(7 * number + at * (number % 5 + 1)) % letters.len()]);
+        format!("{number},{}\n", String::from_iter((0..10).map(letter)))
+    };
+    let table = format!("question,answer\n{}", String::from_iter((0..40).map(row)));
+    fs::write(agency.0.path().join("other.csv"), table).unwrap();
     // At this rate a step has no effect, so only the strength changes the model.
     let scale = |more: &str| agency.adapt(&format!("{more} --learning-rate 1e-30 --passes 0.1"));
     let score = |card: &Value, at: usize| {

@@ -166,6 +166,7 @@ fn query_cost_is_inversely_proportional_to_noise_variance() {
             noise: NoiseScope::Distributed,
             count_noise: None,
             compact: None,
+            rounding: None,
             exact: true,
             apart: false,
             fallback_survivors: None,

@@ -15,7 +15,7 @@ const BISECTION_TOLERANCE: f64 = 1e-7;
 /// `fixed` is the Renyi DP curve of the job's releases whose noise does not depend on z, such as the release of the
 /// feature statistics; `correction`, which is also independent of z, is what each of the `steps` releases costs in
 /// addition to its subsampled Gaussian cost ([`discrete_correction`](super::discrete_correction), or [`RdpCurve::zero`]
-/// with the default, non-compact encoding). The returned z is checked: its epsilon is at most the target.
+/// with wide or compact encoding). The returned z is checked: its epsilon is at most the target.
 ///
 /// # Errors
 /// If a parameter is outside its domain, or [`DpError::Unreachable`] if even a very large z does not

@@ -4,7 +4,6 @@
 use super::{Adversary, JobPrivacy, Part, ReleaseSeries};
 use crate::accountant::{LossMechanism, pld_epsilon};
 use crate::error::DpError;
-use crate::mechanism::discrete_sum_tau;
 
 impl JobPrivacy {
     /// Epsilon of the whole job against `adversary`, computed from privacy-loss distributions: an ESTIMATE, a few per
@@ -14,7 +13,7 @@ impl JobPrivacy {
     /// rounding, sampler error, masking failure and cryptography. The sum of the honest agencies' discrete noise shares
     /// is treated as one continuous Gaussian. To cover the difference, epsilon is raised by `2 tau d` per release, the
     /// most that the ratio of the two distributions can add to the privacy loss. Here `d` is the dimension, and `tau`
-    /// comes from `discrete_sum_tau`.
+    /// comes from `Release::tau_with`.
     ///
     /// # Errors
     /// As [`JobPrivacy::guarantee`], or if the noise is too small for an estimate.
@@ -43,7 +42,7 @@ impl JobPrivacy {
             let sampling_rate = release.parameters.sampling_rate;
             mechanisms_with_counts
                 .push((LossMechanism::SampledGaussian { sampling_rate, noise_multiplier }, *count));
-            let tau = discrete_sum_tau(release.sigma_local, shares);
+            let tau = release.tau_with(shares);
             discrete_correction +=
                 2.0 * tau * release.parameters.dimension as f64 * f64::from(*count);
         }

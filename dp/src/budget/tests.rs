@@ -21,6 +21,7 @@ pub(crate) fn example(n: u16, t: u16, c: u16) -> JobPrivacy {
         noise: NoiseScope::Distributed,
         count_noise: None,
         compact: None,
+        rounding: None,
         exact: false,
         apart: false,
         fallback_survivors: None,

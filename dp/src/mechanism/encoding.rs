@@ -52,6 +52,17 @@ impl Mechanism {
         }
     }
 
+    /// Returns the mechanism without the final rounding of compact encoding, for audits that inspect a single vector.
+    #[must_use]
+    pub fn unrounded(&self) -> Self {
+        match self {
+            Self::Private(release) if release.step.is_some() => {
+                Self::Private(Release { step: None, lane_bits: 32, ..release.clone() })
+            }
+            other => other.clone(),
+        }
+    }
+
     /// Returns the integer encoding, which precedes any noise.
     pub fn encoding(&self) -> Encoding {
         match *self {

@@ -7,10 +7,12 @@ mod encoding;
 mod exact;
 mod parameters;
 mod release;
+mod rounding;
+mod stored_compact;
 mod survivors;
 mod tau;
 
-pub use compact::{Compact, sample_size_bound};
+pub use compact::{Compact, Rounding, sample_size_bound};
 pub use encoding::{Encoding, Mechanism};
 pub use exact::Grid;
 pub use parameters::{NoiseScope, ReleaseParameters};
@@ -20,7 +22,7 @@ pub use tau::discrete_sum_tau;
 use crate::error::DpError;
 
 /// Number of quantisation steps in `clip_norm / sqrt(d)`, the root-mean-square coordinate of a clipped contribution
-/// with `d` coordinates, in wide (default) encoding. With `scale = 100 sqrt(d) / clip_norm`, rounding adds 1 % to the
+/// with `d` coordinates, in wide and compact encoding. With `scale = 100 sqrt(d) / clip_norm`, rounding adds 1 % to the
 /// sensitivity.
 pub(crate) const RESOLUTION: f64 = 100.0;
 

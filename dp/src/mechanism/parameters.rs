@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::accountant::{MAX_NOISE_MULTIPLIER, MIN_NOISE_MULTIPLIER};
 use crate::clip::summation_error;
 use crate::error::{DpError, check_range};
+use crate::rotation::ROTATION_ERROR;
 
-use super::compact::{Compact, ROTATION_ERROR};
+use super::compact::{Compact, Rounding};
 use super::exact;
 
 /// The noise shares on which a guarantee relies.
@@ -70,10 +71,12 @@ pub struct ReleaseParameters {
     /// [`Release::count_scale`](super::Release).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
-    /// Selects compact instead of wide encoding. The caller applies a [`Rotation`](crate::Rotation) to the vector
-    /// (without the count) before rounding, and its inverse to the sum.
+    /// Selects the compact encoding of manifest versions up to 18, which rounded before the noise. Only stored jobs have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compact: Option<Compact>,
+    /// Selects compact instead of wide encoding, if it fits: see [`Release::step`](super::Release::step).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rounding: Option<Rounding>,
     /// Selects exact encoding, in which privacy units contribute integers. `clip_norm` bounds one unit's contribution
     /// on a scale where a count adds 1, and `max_units_per_node` counts rows. The sampling rate must be 1.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -132,16 +135,12 @@ impl ReleaseParameters {
         Ok((z * z / denominator).sqrt())
     }
 
-    /// Returns the maximum of `float_error` and the bound for a plain f64 sum, plus the rotation's rounding error in
-    /// compact encoding.
+    /// Returns the maximum of `float_error` and the bound for a plain f64 sum, plus the rotation's rounding error in a stored
+    /// job with `compact`.
     ///
-    /// The plain-sum bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million.
-    /// For wide encoding, the job's plan caps `max_units_per_node` at 2^20, even if the table is larger. Compact
-    /// encoding needs the uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound
-    /// for that number. This is conservative: nodes add up partial sums, and `float_error` already covers the smaller
-    /// error of that method. Dropping the plain-sum bound would change the release parameters that every party derives,
-    /// without benefit: sums over samples of such large tables fill nearly all 32 bits of a lane, so wide encoding does
-    /// equally well.
+    /// The plain-sum bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million. A job's
+    /// plan therefore caps `max_units_per_node` at 2^20, even if the table is larger. Nodes add up partial sums, and
+    /// `float_error` covers the smaller error of that method.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.
@@ -172,6 +171,13 @@ impl ReleaseParameters {
         }
         self.honest_survivors()?;
         self.check_fallback()?;
+        if let Some(rounding) = self.rounding {
+            rounding.validate()?;
+            if self.exact || self.apart || self.compact.is_some() {
+                let requirement = "absent with `exact`, `apart` or `compact`";
+                return Err(DpError::parameter("rounding", "set", requirement));
+            }
+        }
         if self.exact {
             return exact::check(self);
         }

@@ -10,7 +10,6 @@
 
 use super::parameters::{NoiseScope, ReleaseParameters};
 use super::release::{Release, SLACK};
-use super::tau::discrete_sum_tau;
 use crate::error::DpError;
 use crate::noise::total_variation_bound;
 
@@ -60,7 +59,7 @@ impl ReleaseParameters {
 impl Release {
     /// Returns the release for an attempt whose sum is unmasked only with at least `survivors` vectors. That number is
     /// clamped to the range from [`ReleaseParameters::lowest_survivor_count`] to `min_survivors`, and becomes the
-    /// result's `min_survivors`. The quantisation scale and the lanes' bit width are unchanged.
+    /// result's `min_survivors`. The scale, the step and the lanes' bit width are unchanged.
     #[must_use]
     pub fn for_survivors(&self, survivors: u16) -> Self {
         let parameters = &self.parameters;
@@ -70,13 +69,9 @@ impl Release {
         }
         let sigma_local = parameters.share_for(self.sigma_local, min_survivors);
         let honest_survivors = min_survivors.saturating_sub(parameters.assumed_colluders());
-        Self {
-            parameters: ReleaseParameters { min_survivors, ..parameters.clone() },
-            sigma_local,
-            honest_survivors,
-            tau: discrete_sum_tau(sigma_local, honest_survivors),
-            ..self.clone()
-        }
+        let parameters = ReleaseParameters { min_survivors, ..parameters.clone() };
+        let release = Self { parameters, sigma_local, honest_survivors, ..self.clone() };
+        Self { tau: release.tau_with(honest_survivors), ..release }
     }
 
     /// Bound on the total variation distance between one noise sample and an exact discrete Gaussian: the maximum over

@@ -16,7 +16,7 @@ use crate::error::DpError;
 /// dropped. It cannot be cloned, read or printed. It takes four bytes per coordinate.
 ///
 /// Values are kept modulo 2^32. Lanes have at most 32 bits, so this reduction does not change the vector that is sent
-/// to secure aggregation.
+/// to secure aggregation. Compact encoding allows only noise that needs no reduction.
 pub struct PreparedNoise {
     lanes: Zeroizing<Vec<u32>>,
 }

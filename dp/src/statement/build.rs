@@ -118,7 +118,7 @@ impl Claims {
                 job.releases().any(|planned| !planned.part.is_all()),
                 wording,
             ),
-            mechanism: promises::mechanism(&job.main.release.parameters, has_room, wording),
+            mechanism: promises::mechanism(&job.main.release, has_room, wording),
             floating_point: promises::floating_point(&job.main.release.parameters, wording)
                 .to_owned(),
         })

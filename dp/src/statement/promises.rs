@@ -4,7 +4,7 @@
 
 use super::{Mode, Unit, Wording};
 use crate::budget::Part;
-use crate::mechanism::{Compact, NoiseScope, ReleaseParameters};
+use crate::mechanism::{Compact, NoiseScope, Release, ReleaseParameters};
 use crate::stored;
 
 /// Returns the definition of neighbouring datasets.
@@ -72,11 +72,8 @@ const POISSON: &str = "Poisson: each unit at a node is sampled independently at 
 
 /// Describes the mechanism. `has_room` indicates that a release's scale depends on its `room` parameter, the magnitude
 /// that a coordinate must hold without clamping.
-pub(super) fn mechanism(
-    parameters: &ReleaseParameters,
-    has_room: bool,
-    wording: Wording,
-) -> String {
+pub(super) fn mechanism(release: &Release, has_room: bool, wording: Wording) -> String {
+    let parameters = &release.parameters;
     let noise = match parameters.noise {
         NoiseScope::Distributed => wording.pick(DISTRIBUTED, stored::DISTRIBUTED),
         NoiseScope::Local => wording.pick(LOCAL, stored::LOCAL),
@@ -90,6 +87,9 @@ pub(super) fn mechanism(
             text.replace(WIDE_SCALE, &scale),
             wording.pick(COMPACT, stored::COMPACT)
         );
+    }
+    if release.step.is_some() {
+        text = format!("{text}; {ROUNDED_AFTER_NOISE}");
     }
     if parameters.count_noise.is_some() {
         text = format!("{text}; {}", wording.pick(ADAPTIVE, stored::ADAPTIVE));
@@ -118,7 +118,7 @@ const WHOLE_NUMBERS: &str = "a count of one is encoded as s, and each value in [
     separately and stochastically rounded to an integer of magnitude at most s; the integer sums \
     are clamped";
 
-/// The scale of wide (default) encoding, as it appears in the mechanism texts. Compact encoding replaces it.
+/// The scale of wide encoding, as it appears in the mechanism texts. A stored job with `compact` replaces it.
 const WIDE_SCALE: &str = "s = 100 sqrt(d) / clip";
 
 const COMPACT: &str = "training releases use compact encoding: sums are rotated with public \
@@ -126,6 +126,13 @@ const COMPACT: &str = "training releases use compact encoding: sums are rotated 
     includes a joint bound on the rounding error of all coordinates, whose failure probability of \
     1e-15 per release is deducted from delta; statistics releases use wide encoding, s = 100 \
     sqrt(d) / clip";
+
+const ROUNDED_AFTER_NOISE: &str = "a release with `step` uses compact encoding: sums are rotated \
+    with public random signs and a Hadamard transform before scaling, and D allows for a relative \
+    error of 1e-6 in that; after adding its noise, \
+    each node rounds to the nearest multiple of `step`, which is at most sigma_local / 3, and \
+    sends the number of steps; the sum of the rounded values can be simulated from the sum of \
+    the unrounded ones, with an error that `tau` includes";
 
 const ADAPTIVE: &str = "the last coordinate of a training release counts the units within the \
     clip norm, each unit adding plus or minus one half; the sensitivity includes this coordinate, \

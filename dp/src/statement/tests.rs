@@ -31,6 +31,7 @@ fn job() -> JobPrivacy {
         noise: NoiseScope::Distributed,
         count_noise: None,
         compact: None,
+        rounding: None,
         exact: false,
         apart: false,
         fallback_survivors: None,

@@ -32,7 +32,14 @@ impl BoundedSum {
     ) -> QuantisedSum {
         let is_within_sensitivity = self.fits(encoding, scale);
         if let Some(rotation) = rotation {
+            // The count is rotated too, because all units add to it and it would otherwise set the width of every lane.
+            if let Some(count_scale) = encoding.count_scale {
+                self.values.reserve_exact(1);
+                self.values.push(self.centred_count * (count_scale / scale));
+            }
             rotation.forward(&mut self.values);
+            let values = quantise_in_place(self.values, scale, encoding.clamp, rng);
+            return QuantisedSum { values, is_within_sensitivity };
         }
         let mut values = quantise_in_place(self.values, scale, encoding.clamp, rng);
         if let Some(count_scale) = encoding.count_scale {

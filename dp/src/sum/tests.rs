@@ -91,3 +91,38 @@ fn an_analysis_reports_the_largest_amount_that_was_capped() {
         [1000, -1000, 20, 70]
     );
 }
+
+#[test]
+fn a_rotated_count_keeps_its_scale_and_the_sensitivity_at_any_clip_norm() {
+    let parameters = crate::ReleaseParameters {
+        dimension: 300,
+        count_noise: Some(2.0),
+        noise_multiplier: 2.0,
+        rounding: Some(crate::Rounding::new(None, 1.0, 100)),
+        ..crate::budget::tests::example(5, 4, 1).main.release.parameters
+    };
+    let release = crate::Release::derive(&parameters).unwrap();
+    let (encoding, rotation) =
+        (crate::Mechanism::Private(release.clone()).encoding(), crate::Rotation::new(300, [5; 32]));
+    for clip_factor in [0.01, 1.0, 70.0] {
+        // Each unit has the full clip norm in the first coordinate, and adds a half to the count.
+        let quantised = |units: f64| {
+            let clip_norm = parameters.clip_norm * clip_factor;
+            let mut values = vec![0.0; 299];
+            values[0] = units * clip_norm;
+            let sum = BoundedSum {
+                centred_count: units / 2.0,
+                bound: clip_norm,
+                ..BoundedSum::unbounded(values)
+            };
+            sum.quantise(&encoding, release.scale / clip_factor, Some(rotation), &mut rng())
+                .without_noise()
+        };
+        let (without, with) = (quantised(40.0), quantised(41.0));
+        let shift: Vec<f64> = with.iter().zip(&without).map(|(a, b)| (a - b) as f64).collect();
+        let ratio = sum_squares(&shift).sqrt() / release.sensitivity;
+        assert!((0.98..=1.0).contains(&ratio), "{clip_factor}: {ratio}");
+        let count = rotation.restore(0, with, 1)[299] as f64 / release.count_scale.unwrap();
+        assert!((count - 20.5).abs() < 0.01, "{clip_factor}: {count}");
+    }
+}

@@ -218,9 +218,10 @@ impl Manifest {
             .is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
-    /// Returns the key that seeds rotations and rounds without noise in place of the job's hash, for two kinds of
+    /// Returns the key that seeds rotations and rounds without noise in place of the job's hash, for three kinds of
     /// simulation. One has a base model and version 15 or later: its hash covers the path of the base, which must not
-    /// affect the model. The other has `training.exact_mean`: algorithms are compared on the same minibatches.
+    /// affect the model. Another has `training.exact_mean`: algorithms are compared on the same minibatches. The third is
+    /// private training from version 19 on: runs with one seed are compared on the same noise, which the rotation turns.
     ///
     /// The key depends only on the simulation's seed, from which the simulated aggregator's key is derived. It binds
     /// neither the job nor the model's state, which is safe only because real nodes refuse simulated manifests.
@@ -230,7 +231,11 @@ impl Manifest {
         let has_base = model.base_files().is_some() || model.base_sha256().is_some();
         let ignores_folder =
             has_base && self.version().is_ok_and(Version::simulates_alike_in_any_folder);
-        let applies = self.is_simulated() && (ignores_folder || self.spec.training.exact_mean);
+        let may_rotate = self.spec.privacy.mode.is_private()
+            && !self.spec.is_query()
+            && self.version().is_ok_and(Version::rounds_after_noise);
+        let applies =
+            self.is_simulated() && (ignores_folder || self.spec.training.exact_mean || may_rotate);
         let seeded = self.aggregator_key.as_bytes();
         applies.then(|| tributary_secagg::hash("tributary/simulation-key/v1", &[seeded]))
     }
@@ -301,7 +306,7 @@ mod tests {
     use crate::plan::tests::{JOB, job, manifest};
 
     #[test]
-    fn only_new_simulations_with_a_base_or_an_exact_mean_have_a_simulation_key() {
+    fn only_new_simulations_with_a_base_noise_or_an_exact_mean_have_a_simulation_key() {
         let simulate = |real| Manifest { nonce: simulated_nonce(&[7; 32]), ..real };
         let real = manifest(include_str!("family/transformers/llama-8b.toml"));
         let simulated = simulate(real.clone());
@@ -309,7 +314,8 @@ mod tests {
         assert_ne!(simulated.simulation_key().unwrap(), other_seed.simulation_key().unwrap());
         assert_eq!(real.simulation_key(), None);
         assert_eq!(Manifest { version: 14, ..simulated }.simulation_key(), None);
-        assert_eq!(simulate(manifest(JOB)).simulation_key(), None);
+        assert!(simulate(manifest(JOB)).simulation_key().is_some());
+        assert_eq!(Manifest { version: 18, ..simulate(manifest(JOB)) }.simulation_key(), None);
         let exact = manifest(&JOB.replace("rounds = 10", "rounds = 10\nexact_mean = true"));
         assert_eq!(exact.simulation_key(), None);
         assert!(simulate(exact).simulation_key().is_some());

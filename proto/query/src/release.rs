@@ -59,6 +59,7 @@ impl QuerySpec {
             noise: NoiseScope::Distributed,
             count_noise: None,
             compact: None,
+            rounding: None,
             // Exact encoding means that privacy units contribute integers. Noise is still added.
             exact: true,
             apart: false,

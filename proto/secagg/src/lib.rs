@@ -65,15 +65,16 @@ pub use node::{
 pub use packing::LaneBits;
 pub use params::{MAX_COMPLETE_GRAPH, MAX_ROSTER, ParameterError, Thresholds};
 pub use roster::Roster;
-pub use server::{
-    DEFAULT_UPLOADS, EpochFacts, ServerConfig, ServerEpoch, ServerOutput, ServerPhase, ServerRound,
-};
+pub use server::{EpochFacts, ServerConfig, ServerEpoch, ServerOutput, ServerPhase, ServerRound};
 pub use spool::{Blob, Scratch, Spool};
 pub use sum::PackedSum;
 pub use vector::{Shape, VectorKind, vector_root};
 
 /// Version of the protocol and of its byte format. It is included in every frame and covered by every signature.
 pub const PROTOCOL_VERSION: u16 = 3;
+
+/// Default number of concurrent uploads.
+pub const DEFAULT_UPLOADS: std::num::NonZeroUsize = std::num::NonZeroUsize::MIN.saturating_add(3);
 
 /// Number of lanes in one `MaskedChunk` or `SumChunk`. The last chunk of a vector may have fewer.
 pub const CHUNK_LANES: usize = 65_536;

@@ -187,6 +187,8 @@ fn node_rejects_more_than_sixteen_upload_turns() {
     let turn = |first_chunk| UploadTurn { context: grant.context(), first_chunk }.into();
     node.handle(turn(0)).unwrap();
     only_upload(node.release_upload().unwrap());
+    // The first request for chunk 1 shows progress, and does not count.
+    only_upload(node.handle(turn(1)).unwrap());
     for request_number in 2..=16u32 {
         only_upload(node.handle(turn(request_number % 2)).unwrap());
     }

@@ -9,6 +9,7 @@
 
 pub mod access;
 pub mod client;
+pub mod download;
 pub mod enrol;
 mod error;
 mod peer;
@@ -19,6 +20,7 @@ pub mod roster;
 pub mod server;
 mod services;
 mod sessions;
+mod silence;
 mod socket;
 
 pub use client::backoff::Backoff;

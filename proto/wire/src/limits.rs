@@ -67,3 +67,5 @@ pub const MAX_TOKEN_HOURS: u32 = 366 * 24;
 pub const MAX_PATH_CHARS: usize = 128;
 /// Maximum size of one chunk of a downloaded file, in bytes.
 pub const MAX_FILE_CHUNK_BYTES: usize = 1024 * 1024;
+/// The slowest link for which a transfer's deadline waits: 0.1 Mbit/s.
+pub const MIN_BYTES_PER_SECOND: u64 = 12_500;

@@ -4,6 +4,8 @@
 //! The aggregator derives it in one place, and every party words it with this module. It consists of codes, names and
 //! public numbers. It must not contain an agency's own texts or response times, because other agencies receive it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_JOB_NAME_CHARS;
@@ -23,6 +25,12 @@ pub struct JobSummary {
     pub remaining_seconds: Option<u64>,
     /// The agency for which the recent rounds have mostly waited, if there is one.
     pub slowest: Option<String>,
+    /// Whether the rounds have waited for that agency's transfers more than for its computing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub slowest_is_link: bool,
+    /// For each agency whose vector is missing from certified rounds, the number of those rounds.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub missed_rounds: BTreeMap<String, u32>,
     /// What the job waits for. Empty while a round runs.
     pub waits: Vec<Wait>,
     /// Whether the job cannot go on until a steward or an operator acts. Neither a user's hold counts, nor the usual wait for agencies
@@ -214,11 +222,18 @@ impl Wait {
     }
 
     fn names(&self) -> String {
-        match self.agencies.split_at(self.agencies.len().min(MAX_NAMES)) {
-            ([], _) => "some agencies".to_owned(),
-            (all, []) => all.join(", "),
-            (first, others) => format!("{} and {} more", first.join(", "), others.len()),
+        if self.agencies.is_empty() {
+            "some agencies".to_owned()
+        } else {
+            list_names(&self.agencies)
         }
+    }
+}
+
+fn list_names(names: &[String]) -> String {
+    match names.split_at(names.len().min(MAX_NAMES)) {
+        (all, []) => all.join(", "),
+        (first, others) => format!("{} and {} more", first.join(", "), others.len()),
     }
 }
 
@@ -227,7 +242,8 @@ impl JobSummary {
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let mut facts = Vec::new();
         facts.extend(self.describe_remaining().map(|time| ("remaining", time)));
-        facts.extend(self.slowest.clone().map(|agency| ("slowest agency", agency)));
+        facts.extend(self.describe_slowest().map(|agency| ("slowest agency", agency)));
+        facts.extend(self.describe_missed_rounds().map(|missed| ("missed rounds", missed)));
         facts.extend(self.describe_hold().map(|hold| ("held", hold)));
         for wait in &self.waits {
             facts.push(("waiting for", wait.describe()));
@@ -261,6 +277,20 @@ impl JobSummary {
         Some(format!("{time} at the current pace"))
     }
 
+    /// Names the agency for which the recent rounds have mostly waited, and says if its link is the cause.
+    pub fn describe_slowest(&self) -> Option<String> {
+        let cause = if self.slowest_is_link { " (its link is the bottleneck)" } else { "" };
+        self.slowest.as_ref().map(|agency| format!("{agency}{cause}"))
+    }
+
+    /// Names the agencies that have missed rounds.
+    pub fn describe_missed_rounds(&self) -> Option<String> {
+        let missed = self.missed_rounds.iter();
+        let missed =
+            missed.map(|(agency, rounds)| format!("{agency} ({rounds} of {})", self.round));
+        (!self.missed_rounds.is_empty()).then(|| list_names(&missed.collect::<Vec<_>>()))
+    }
+
     /// Describes the hold of a job whose time limit has passed.
     pub fn describe_hold(&self) -> Option<String> {
         let since = self.held_since.as_ref()?;
@@ -277,13 +307,14 @@ impl JobProgress {
     /// Reduces the texts in a peer's report to short words, which are safe in a terminal, a log and a metric's label.
     #[must_use]
     pub fn sanitised(mut self) -> Self {
-        let JobSummary { slowest, held_since, waits, .. } = &mut self.summary;
+        let JobSummary { slowest, held_since, waits, missed_rounds, .. } = &mut self.summary;
         let agencies = waits.iter_mut().flat_map(|wait| &mut wait.agencies);
         let texts = [&mut self.id, &mut self.hash].into_iter().chain(slowest).chain(held_since);
         let plain = |c: char| if c.is_alphanumeric() || "-_.:".contains(c) { c } else { '_' };
-        for text in texts.chain(agencies) {
-            *text = text.chars().take(MAX_JOB_NAME_CHARS).map(plain).collect();
-        }
+        let sanitise = |text: &str| text.chars().take(MAX_JOB_NAME_CHARS).map(plain).collect();
+        texts.chain(agencies).for_each(|text| *text = sanitise(text));
+        *missed_rounds =
+            missed_rounds.iter().map(|(agency, rounds)| (sanitise(agency), *rounds)).collect();
         self
     }
 }

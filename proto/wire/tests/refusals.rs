@@ -228,9 +228,9 @@ fn invalid_card_fields_are_named() {
 fn the_context_of_an_upload_has_32_bytes() {
     let rejected_field = rejected_node_field("hello.upload", |frame| {
         let N::Hello(m) = frame else { panic!("unexpected frame type") };
-        m.resume.as_mut().unwrap().upload_context.pop();
+        m.resume.as_mut().unwrap().attempt_context.pop();
     });
-    assert_eq!(rejected_field, "hello.resume.upload_context");
+    assert_eq!(rejected_field, "hello.resume.attempt_context");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::common;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use tributary_wire::session::*;
+use tributary_wire::session::{AttemptProgress, StateProgress};
 use tributary_wire::{DatasetName, Text, WireError, control, enrolment, renewal, v1};
 
 fn text() -> impl Strategy<Value = Text> {
@@ -42,7 +43,12 @@ fn hello() -> impl Strategy<Value = Hello> {
                     job: [n as u8 + 1; 32],
                     next_round: n,
                     epoch: None,
-                    upload: None,
+                    attempt: Some(AttemptProgress {
+                        context: [4; 32],
+                        sum_chunks: n,
+                        awaits_certificate: n > 0,
+                    }),
+                    state: Some(StateProgress { job: [6; 32], round: 2, chunks: n }),
                     used: UsedNumbers { epoch: n, next_attempt: 3, charged_attempts: 2 },
                     identifier: Some(Text::clipped("toy-01234567")),
                 })
@@ -70,7 +76,12 @@ fn hello() -> impl Strategy<Value = Hello> {
                 job,
                 next_round,
                 epoch,
-                upload,
+                attempt: upload.map(|context| AttemptProgress {
+                    context,
+                    sum_chunks: 0,
+                    awaits_certificate: false,
+                }),
+                state: None,
                 used: UsedNumbers::default(),
                 identifier: None,
             }),
@@ -119,6 +130,7 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         Just(FromNode::Heartbeat),
         prop_oneof![
             any::<[u8; 32]>().prop_map(FromNode::Computing),
+            Just(FromNode::Leaving),
             vec(any::<u8>(), 1..64).prop_map(FromNode::Limits),
             (vec(any::<u8>(), 0..64), vec(any::<u8>(), 0..64)).prop_map(
                 |(state, evaluation_sum)| {
@@ -228,7 +240,9 @@ fn to_node() -> impl Strategy<Value = ToNode> {
         ),
         welcome.prop_map(ToNode::Welcome),
         proptest::option::of(ledger_mark()).prop_map(ToNode::KnownLedger),
-        any::<[u8; 32]>().prop_map(|job| ToNode::StateRequest { job }),
+        any::<([u8; 32], u32)>()
+            .prop_map(|(job, first_chunk)| ToNode::StateRequest { job, first_chunk }),
+        any::<([u8; 32], bool)>().prop_map(|(job, continues)| ToNode::Resumed { job, continues }),
         refused.prop_map(ToNode::Refused),
         offer.prop_map(ToNode::JobOffer),
         secagg().prop_map(ToNode::Secagg),

@@ -53,8 +53,7 @@ pub const MAX_CHECKS: usize = 128;
 /// Significance level of each test (Bonferroni correction).
 pub const SIGNIFICANCE_PER_CHECK: f64 = SIGNIFICANCE / MAX_CHECKS as f64;
 
-/// Default `resolution` for auditing compact encoding (random rotation followed by coarse rounding), as in the guides'
-/// example.
+/// Default `resolution` for auditing compact encoding.
 pub const DEFAULT_COMPACT_RESOLUTION: f64 = 4.0;
 
 /// The sample sizes of an audit.
@@ -212,6 +211,7 @@ fn check_mechanism(
     checks: &mut Vec<Check>,
 ) -> Result<f64, SimulationError> {
     runner.check_rounding(checks)?;
+    runner.check_steps(checks)?;
     runner.check_sensitivity(checks)?;
     runner.check_sampling(checks)?;
     let full_batch_bound = runner.check_full_batch(checks)?;

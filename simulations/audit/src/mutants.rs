@@ -48,10 +48,8 @@ pub enum Mutant {
     RotationOwn,
     /// Compact encoding: the rotation is not normalised, so norms grow.
     RotationStretched,
-    /// Compact encoding: stochastic rounding uses one random number for all coordinates.
-    RoundingShared,
-    /// Compact encoding: the noise is calibrated to the clip norm and ignores the rounding error.
-    RoundingUncounted,
+    /// Compact encoding: values are rounded to steps before the noise is added.
+    RoundingFirst,
     /// Files: a row with an unclosed quotation mark is dropped together with all later rows.
     RowsSwallowed,
     /// Files: a missing number is taken from the row above.
@@ -66,13 +64,7 @@ impl Mutant {
     /// Whether the fault exists in compact encoding only.
     #[must_use]
     pub fn needs_compact(self) -> bool {
-        matches!(
-            self,
-            Self::RotationOwn
-                | Self::RotationStretched
-                | Self::RoundingShared
-                | Self::RoundingUncounted
-        )
+        matches!(self, Self::RotationOwn | Self::RotationStretched | Self::RoundingFirst)
     }
 }
 
@@ -119,44 +111,32 @@ impl MutantPipeline {
         noise_seed: Seed,
         repeat: bool,
     ) -> Result<Lanes, SimulationError> {
-        let operation = call.operation.without_noise();
-        let noiseless_call =
-            MechanismCall { operation: &operation, noise: None, seed: vector_seed, ..*call };
-        let lanes = self.pipeline.vector(&noiseless_call, trainer)?;
-        let Some(sampler) = call.noise else { return Ok(lanes) };
-        let mut values = operation.from_lanes(&lanes);
-        // Derive a separate key for the noise by adding an arbitrary offset to `neighbour`, because the key of
-        // `vector_seed` was already used to sample the batch.
-        let mut rng = SecretRng::danger_deterministic(
-            Seed { neighbour: noise_seed.neighbour + 77, ..noise_seed }.key(),
-        );
-        if repeat {
-            let noise_draw = sampler.sample(&mut rng);
-            values.iter_mut().for_each(|v| *v += noise_draw);
-        } else {
-            sampler.add_noise(&mut values, &mut rng);
-        }
-        Ok(operation.to_lanes(&values))
+        self.with_changed_values(call, trainer, vector_seed, |values| {
+            let Some(sampler) = call.noise else { return };
+            let mut rng = noise_rng(noise_seed);
+            if repeat {
+                let noise_draw = sampler.sample(&mut rng);
+                values.iter_mut().for_each(|v| *v += noise_draw);
+            } else {
+                sampler.add_noise(values, &mut rng);
+            }
+        })
     }
 
-    /// Rotates the sum and rounds all coordinates with the same random number, so that the pipeline receives values
-    /// that are already integers after scaling.
-    fn with_shared_rounding(
+    /// Computes the noise-free vector from `seed`, lets `change` add noise to it, and encodes it as planned.
+    fn with_changed_values(
         &mut self,
         call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
+        seed: Seed,
+        change: impl FnOnce(&mut [i64]),
     ) -> Result<Lanes, SimulationError> {
-        let Some(rotation) = call.operation.rotation(call.state.completed) else {
-            return self.pipeline.vector(call, trainer);
-        };
-        // The arbitrary offset gives this draw its own key.
-        let key = Seed { neighbour: call.seed.neighbour + 55, ..call.seed }.key();
-        // The top 53 bits, which an `f64` holds exactly, give a uniform draw from [0, 1).
-        let draw = SecretRng::danger_deterministic(key).next_u64() >> 11;
-        let draw = draw as f64 / (1_u64 << 53) as f64;
-        let unrotated_plan = OperationPlan { rotation_key: None, ..call.operation.clone() };
-        let fault = Fault::SharedRounding(call.operation.scale(), rotation, draw);
-        self.with_trainer(&MechanismCall { operation: &unrotated_plan, ..*call }, trainer, fault)
+        let operation = call.operation.without_noise();
+        let noiseless_call = MechanismCall { operation: &operation, noise: None, seed, ..*call };
+        let mut values = operation.from_lanes(&self.pipeline.vector(&noiseless_call, trainer)?);
+        change(&mut values);
+        call.operation.round_to_steps(&mut values);
+        Ok(call.operation.to_lanes(&values))
     }
 
     /// Computes the vector with a trainer that corrupts the gradients.
@@ -190,9 +170,7 @@ impl Mechanism for MutantPipeline {
         let scale = call.operation.scale();
         match self.mutant {
             Mutant::ShareMissing if seed.node == 0 => {
-                let operation = call.operation.without_noise();
-                let noiseless_call = MechanismCall { operation: &operation, noise: None, ..*call };
-                self.pipeline.vector(&noiseless_call, trainer)
+                self.with_changed_values(call, trainer, seed, |_| {})
             }
             Mutant::ShareMissing => self.pipeline.vector(call, trainer),
             Mutant::SharesTooSmall => {
@@ -243,20 +221,25 @@ impl Mechanism for MutantPipeline {
                 let block = Rotation::block_size(trainer.dimension());
                 self.with_trainer(call, trainer, Fault::Stretch((block as f64).sqrt()))
             }
-            Mutant::RoundingShared => self.with_shared_rounding(call, trainer),
+            Mutant::RoundingFirst => self.with_changed_values(call, trainer, seed, |values| {
+                call.operation.round_to_steps(values);
+                values.iter_mut().for_each(|value| *value *= call.operation.step().unwrap_or(1));
+                if let Some(sampler) = call.noise {
+                    sampler.add_noise(values, &mut noise_rng(seed));
+                }
+            }),
             // These faults do not affect record-level training on records that are already parsed.
             Mutant::RowsSwallowed
             | Mutant::MissingFilled
             | Mutant::PersonsUnbounded
             | Mutant::PartsMixed => self.pipeline.vector(call, trainer),
-            Mutant::RoundingUncounted => {
-                let scaled_clip_norm = scale * call.operation.clip_norm();
-                let planned_sensitivity =
-                    call.operation.release().map_or(scaled_clip_norm, |r| r.sensitivity);
-                self.with_sigma(call, trainer, scaled_clip_norm / planned_sensitivity)
-            }
         }
     }
+}
+
+/// Returns a generator for noise. The arbitrary offset gives it another key than the one that has sampled the batch.
+fn noise_rng(seed: Seed) -> SecretRng {
+    SecretRng::danger_deterministic(Seed { neighbour: seed.neighbour + 77, ..seed }.key())
 }
 
 /// A fault injected into a trainer.
@@ -272,9 +255,6 @@ enum Fault {
     Round(f64, fn(f64) -> f64),
     /// Multiplies the gradient sum by this factor.
     Stretch(f64),
-    /// Rotates the sum and rounds it at the given scale, with the same uniform random draw (the last field) for every
-    /// coordinate.
-    SharedRounding(f64, Rotation, f64),
 }
 
 /// A trainer with an injected fault. It receives batches unsplit, whatever their size.
@@ -309,16 +289,12 @@ impl Trainer for FaultyTrainer<'_> {
         }
         let clip_norm = if matches!(self.fault, Fault::NoClip) { 1e30 } else { clip_norm };
         let mut clipped = self.inner.clipped_gradient_sum(parameters, batch, clip_norm)?;
-        if let Fault::SharedRounding(_, rotation, _) = self.fault {
-            rotation.forward(&mut clipped.sum);
-        }
         for sum in &mut clipped.sum {
             *sum = match self.fault {
                 Fault::NoClip | Fault::Draw(..) => *sum,
                 Fault::Mean => *sum * (BACKGROUND_RECORDS as f64 / batch.len().max(1) as f64),
                 Fault::Round(scale, round) => round(*sum * scale) / scale,
                 Fault::Stretch(factor) => *sum * factor,
-                Fault::SharedRounding(scale, _, draw) => (*sum * scale + draw).floor() / scale,
             };
         }
         Ok(clipped)

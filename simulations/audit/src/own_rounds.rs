@@ -164,8 +164,8 @@ fn measure(
         (&mut spec.privacy, subject.release().parameters.noise_multiplier);
     (privacy.epsilon, privacy.noise_multiplier, privacy.sampling_rate) =
         (None, Some(noise_multiplier), 1.0);
-    // The statistical checks cover these two settings.
-    (privacy.adaptive_clip, privacy.compact) = (None, None);
+    // The clip norm must stay fixed, because each round is compared with the planned sensitivity.
+    privacy.adaptive_clip = None;
     if spec.data.is_language_model() {
         let limit =
             if spec.model.tunes_language_model() { MAX_TUNING_ROUNDS } else { MAX_LANGUAGE_ROUNDS };
@@ -197,13 +197,15 @@ fn measure(
             }
             let part = planned.operation.part();
             let sensitivity = planned.release().map_or(0.0, |release| release.sensitivity);
-            // All vectors of a round have the same seed, so their noise cancels in the difference.
+            // All vectors of a round have the same seed, so their noise cancels in the difference if it is not rounded.
+            let unrounded =
+                OperationPlan { mechanism: planned.mechanism.unrounded(), ..planned.clone() };
             let widened = with_widest_clip(&job, &state).filter(|_| state.completed == 4);
             let largest = shifts.entry(name).or_default();
             for state in std::iter::once(&state).chain(&widened) {
-                let before = node.vector(planned, &table, state)?;
+                let before = node.vector(&unrounded, &table, state)?;
                 for (neighbour, parts) in neighbours.iter().zip(&mut moved_parts) {
-                    let after = node.vector(planned, neighbour, state)?;
+                    let after = node.vector(&unrounded, neighbour, state)?;
                     let shift: Vec<f64> =
                         after.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
                     let shift = norm(&shift) / sensitivity;
@@ -218,7 +220,8 @@ fn measure(
         let counts_texts = planned.row_counts.is_some() && table.texts().is_some();
         let advancing = if counts_texts { planned.clone() } else { planned.without_noise() };
         let own = node.vector(&advancing, &table, &state)?;
-        let sum: Vec<i64> = own.iter().map(|value| value * agencies as i64).collect();
+        let mut sum: Vec<i64> = own.iter().map(|value| value * agencies as i64).collect();
+        planned.round_to_steps(&mut sum);
         state = job.apply(&state, &sum, agencies).map_err(SimulationError::settings)?;
     }
     if has_key {

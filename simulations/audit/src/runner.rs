@@ -4,11 +4,12 @@
 //! with and without it.
 
 use tributary_data::Dataset;
+use tributary_dp::Rounding;
 use tributary_federation::error::SimulationError;
 
 use super::black_box::{NeighbourProjections, epsilon_lower_bound};
 use super::mechanism::{Mechanism, Seed};
-use super::moments::{CorrelationSums, Moments};
+use super::moments::Moments;
 use super::records::{Record, norm};
 use super::report::Check;
 use super::setting::{Setting, Subject, audit_rng};
@@ -107,8 +108,7 @@ impl Runner<'_> {
         (self.progress)("sensitivity", 0, 1);
         let mut setting = self.subject.setting(1.0, FAINT_NOISE_MULTIPLIER)?;
         if self.subject.is_compact() {
-            // Disable noise: with compact encoding the sum spans so few integer units that even the smallest permitted
-            // noise would hide it.
+            // Disable noise, and with it the rounding to steps, so that two sums can be compared value by value.
             setting = setting.without_noise();
         }
         let mut rng = audit_rng(self.seed, Stream::Canary as u32);
@@ -153,7 +153,6 @@ impl Runner<'_> {
         // The statistical tests skip coordinates that are close to an integer, whose rounding error has almost no
         // variance.
         let is_fractional = |exact: f64| (0.05..0.95).contains(&(exact - exact.floor()));
-        let mut adjacent_errors = CorrelationSums::default();
         let nodes = [data];
         let rounds = self.effort.rounding;
         let mut error_sums = vec![0.0; exact.len()];
@@ -161,19 +160,10 @@ impl Runner<'_> {
         for round in 0..rounds {
             let seed = self.seed(Stream::Rounding, 0, round);
             let release = setting.release_sum(self.mechanism, &nodes, seed)?;
-            let mut previous_error: Option<f64> = None;
             for ((sum, exact), value) in error_sums.iter_mut().zip(&exact).zip(&release) {
                 let error = *value as f64 - exact;
                 *sum += error;
                 largest_error = largest_error.max(error.abs());
-                if is_fractional(*exact) {
-                    let fraction = exact - exact.floor();
-                    let error = error / (fraction * (1.0 - fraction)).sqrt();
-                    previous_error
-                        .into_iter()
-                        .for_each(|previous_error| adjacent_errors.add(previous_error, error));
-                    previous_error = Some(error);
-                }
             }
         }
         checks.push(Check::within(
@@ -198,17 +188,48 @@ impl Runner<'_> {
                 p,
                 "p-value: rounding errors have mean zero",
             ));
-            if self.subject.is_compact() {
-                // The bound on the total rounding error assumes that the coordinates are rounded independently.
-                let description =
-                    "p-value: rounding errors of adjacent coordinates are uncorrelated";
-                checks.push(Check::p_value(
-                    "rounding.coordinates",
-                    adjacent_errors.p_value(),
-                    description,
-                ));
+        }
+        Ok(())
+    }
+
+    /// Checks that compact encoding rounds only after the noise, which makes the rounding unbiased. A sum that was rounded
+    /// before would have its own error in the mean of all releases, and that error depends on each node's records.
+    pub(super) fn check_steps(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
+        let noise_multiplier = self.subject.release().parameters.noise_multiplier;
+        let mut setting = self.subject.setting(1.0, noise_multiplier)?;
+        let Some(step) = setting.operation.step() else { return Ok(()) };
+        checks.push(Check::within(
+            "rounding.step",
+            step as f64 / setting.release().sigma_local,
+            None,
+            Some(1.0 / Rounding::MIN_RESOLUTION),
+            "the rounding step, divided by the standard deviation of a node's noise",
+        ));
+        let mut rng = audit_rng(self.seed, Stream::Rounding as u32);
+        let records: Vec<_> =
+            (0..BACKGROUND_RECORDS).map(|_| setting.extreme_record(&mut rng)).collect();
+        // All nodes have the same records, so that their errors would add up.
+        let nodes = (0..setting.honest_nodes).map(|_| setting.dataset(&records));
+        let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+        let exact = setting.clipped_sum(&setting.dataset(&records)?)?;
+        let scale = setting.operation.scale() * nodes.len() as f64;
+        let mut errors: Vec<f64> = setting.rotate(&exact).iter().map(|sum| -sum * scale).collect();
+        let rounds = self.effort.repetitions;
+        for round in 0..rounds {
+            let seed = self.seed(Stream::Rounding, 2, round);
+            let release = setting.release_sum(self.mechanism, &nodes, seed)?;
+            for (error, value) in errors.iter_mut().zip(release) {
+                *error += value as f64 / rounds as f64;
             }
         }
+        // The stochastic rounding to integers adds a variance of at most 1/4 for each node.
+        let variance = setting.noise_sd().powi(2) + nodes.len() as f64 / 4.0;
+        let statistic = norm(&errors).powi(2) * rounds as f64 / variance;
+        checks.push(Check::p_value(
+            "rounding.after-noise",
+            chi_square_p(statistic, errors.len() as f64),
+            "p-value: the mean of the rounded sums is the exact sum",
+        ));
         Ok(())
     }
 
@@ -264,7 +285,7 @@ impl Runner<'_> {
         };
         // From the squared distance between the two means, subtract the noise variance that remains after averaging.
         // Without noise, the only variance is the rounding variance of the one node with records, which is at most 1/4.
-        let (dimension, bound) = (difference.len() as f64, setting.max_mean_shift());
+        let (dimension, bound) = (difference.len() as f64, setting.release().sensitivity);
         let variance = setting.noise_sd().powi(2);
         let variance = if variance > 0.0 { variance } else { 0.25 };
         let residual_variance = 2.0 * variance / rounds as f64;
@@ -276,11 +297,7 @@ impl Runner<'_> {
         let slack =
             normal_critical_value(SIGNIFICANCE_PER_CHECK) * standard_error / (bound * bound);
         let measured = squared.max(0.0).sqrt() / bound;
-        let description = if self.subject.is_compact() {
-            "L2 shift caused by the canary, divided by the clip norm"
-        } else {
-            "L2 shift caused by the canary, divided by the sensitivity"
-        };
+        let description = "L2 shift caused by the canary, divided by the sensitivity";
         let at_most = Some((1.0 + slack).sqrt());
         Ok(Check::within(format!("sensitivity.{background}"), measured, None, at_most, description))
     }

@@ -54,12 +54,8 @@ impl Runner<'_> {
         let background = (EXPECTED_BATCH_SIZE / q).ceil().clamp(20.0, 20_000.0) as usize;
         let honest = usize::from(self.subject.release().honest_survivors);
         let nodes = honest.min(NODES);
-        let mut setting = self.subject.with_fine_resolution()?.probe_setting(
-            2 * NODES,
-            background + 1,
-            q,
-            FAINT_NOISE_MULTIPLIER,
-        )?;
+        let mut setting =
+            self.subject.probe_setting(2 * NODES, background + 1, q, FAINT_NOISE_MULTIPLIER)?;
         let tables = (0..nodes).map(|node| table(&setting, node, background));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
         let record_shifts = shifts_per_record(&mut setting)?;

@@ -28,10 +28,6 @@ const CANDIDATES: usize = 64;
 /// 3 and must exceed the clip norm. The ratio of noise to sensitivity does not depend on the clip norm.
 const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
-/// Resolution (the root mean square of a clipped vector's coordinates, in integer units) at which compact encoding's
-/// rounding error does not obscure a sum. This value equals the resolution of the default, non-compact encoding.
-const FINE_RESOLUTION: f64 = 100.0;
-
 /// Number of inputs of the probe model where it stands in for a model of texts.
 const STAND_IN_INPUTS: usize = 32;
 
@@ -76,11 +72,14 @@ impl Subject {
             let text = "privacy.mode: the audit covers the modes \"record\" and \"person\" only";
             return Err(SimulationError::Settings(text.into()));
         }
-        let job = job.clone();
+        let mut job = job.clone();
         let plan = Plan::expected(&job, declared, false).map_err(SimulationError::settings)?;
         let release = plan.main().release().cloned();
         let release = release
             .ok_or_else(|| SimulationError::settings("the training release has no noise"))?;
+        // The probe models are small, so they get the job's compact encoding only if it is set.
+        job.privacy.compact =
+            release.parameters.rounding.map(|rounding| Compact { resolution: rounding.resolution });
         Ok(Self { job, declared: declared.to_vec(), trainer, release, assets: Assets::none() })
     }
 
@@ -96,24 +95,14 @@ impl Subject {
     /// If no valid plan can be derived.
     pub fn compact(&self, resolution: f64) -> Result<Self, SimulationError> {
         let mut job = self.job.clone();
-        // Recalibration is not possible with compact encoding.
-        (job.privacy.compact, job.training.calibration_rounds) = (Some(Compact { resolution }), 0);
-        (job.training.tail_rounds, job.training.centring_rounds) = (None, None);
+        job.privacy.compact = Some(Compact { resolution });
         Ok(Self::new(&job, &self.declared, self.trainer)?.with_assets(self.assets.clone()))
     }
 
-    /// Returns whether the job uses compact encoding (a random rotation followed by coarse rounding).
+    /// Returns whether the job uses compact encoding (a random rotation before the noise, and coarse rounding after it).
     #[must_use]
     pub fn is_compact(&self) -> bool {
         self.job.privacy.compact.is_some()
-    }
-
-    /// Returns the same job with an encoding whose rounding error is small.
-    ///
-    /// # Errors
-    /// If no valid plan can be derived.
-    pub(super) fn with_fine_resolution(&self) -> Result<Self, SimulationError> {
-        if self.is_compact() { self.compact(FINE_RESOLUTION) } else { Ok(self.clone()) }
     }
 
     /// The job.
@@ -254,20 +243,7 @@ impl Setting {
     pub fn noise_sd(&self) -> f64 {
         self.noise
             .as_ref()
-            .map_or(0.0, |_| self.release.sigma_local * (self.honest_nodes as f64).sqrt())
-    }
-
-    /// Returns the maximum L2 distance, in integer units, by which one record may move the mean of many releases. This
-    /// is the sensitivity, less compact encoding's allowance for rounding, which averages out.
-    #[must_use]
-    pub fn max_mean_shift(&self) -> f64 {
-        let Self { operation, release, .. } = self;
-        let scaled_clip_norm = operation.scale() * operation.clip_norm();
-        let error = release.parameters.effective_float_error().unwrap_or_default();
-        match release.parameters.compact {
-            Some(_) => release.sensitivity.min(scaled_clip_norm * (1.0 + error)),
-            None => release.sensitivity,
-        }
+            .map_or(0.0, |_| self.release.share_deviation() * (self.honest_nodes as f64).sqrt())
     }
 
     /// Applies compact encoding's rotation, if any, to a vector over the model's parameters.
@@ -298,7 +274,7 @@ impl Setting {
         self
     }
 
-    /// Makes one release: the sum of the honest nodes' vectors after unmasking, of length `d`. `nodes` holds the
+    /// Makes one release: the sum of the honest nodes' vectors after unmasking, in `d` integer units. `nodes` holds the
     /// datasets of the first nodes, and the remaining nodes have no records. `seed.node` is overwritten with each
     /// node's index.
     ///
@@ -328,7 +304,8 @@ impl Setting {
             sum.iter_mut().zip(operation.from_lanes(&lanes)).for_each(|(s, v)| *s += v);
         }
         // The round trip through lanes applies the modular wraparound of the secure sum.
-        Ok(operation.from_lanes(&operation.to_lanes(&sum)))
+        let sum = operation.from_lanes(&operation.to_lanes(&sum));
+        Ok(sum.into_iter().map(|value| value * operation.step().unwrap_or(1)).collect())
     }
 
     /// Parses the records as a node would read them from its table.

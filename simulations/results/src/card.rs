@@ -48,9 +48,14 @@ fn build_with(replayed: &Replay, sources: &[SignedSource]) -> Result<ModelCard, 
     let (rounds, by_agency) =
         (replayed.job_log.certified_rounds(), replayed.job_log.rounds_by_agency());
     let rounds_with = |agency: &str| by_agency.get(agency).copied().unwrap_or(0);
-    let share = card::mean_weight_share(replayed.job.manifest(), rounds, rounds_with);
     card.row_warnings.extend(missing_targets_warning(replayed));
-    Ok(card.with_weight_share(&replayed.job, share))
+    let mut card = card.with_participation(&replayed.job, rounds, rounds_with);
+    // An agency that a simulation has not sampled has missed nothing. The run's summary counts the dropouts.
+    let (log, agencies) = (&replayed.job_log, replayed.job.manifest().roster.len());
+    if log.unmasked && log.rounds.iter().any(|round| round.entry.cohort.len() < agencies) {
+        card.silos.missed_rounds.clear();
+    }
+    Ok(card)
 }
 
 /// Returns the warning about the targets whose agencies were missing from a run's rounds, if there are any.

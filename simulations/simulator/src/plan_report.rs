@@ -7,6 +7,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 use tributary_dp::Adversary;
 use tributary_job::fairness::{Gate, GateSpec, Metric};
+use tributary_job::plan::traffic::Traffic;
 use tributary_job::plan::{Needs, TableSize, describe_mib};
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobSpec, Operation, OperationPlan, Plan, PlanError};
@@ -46,9 +47,11 @@ pub struct PlanReport {
     pub personal: usize,
     /// The constant B that a summed gradient is divided by, in records.
     pub batch: f64,
-    /// Bytes of one agency's vector in a training round, at 4 bytes per element, without the small overhead of protocol
+    /// Bytes of one agency's vector in a training round, without the small overhead of protocol
     /// messages.
     pub vector_bytes: usize,
+    /// The bytes that each agency sends and receives.
+    pub traffic: Traffic,
     /// Number of chunks in which the vector is uploaded.
     pub chunks: usize,
     /// The noise of each operation's releases; absent in mode `none`, and for operations that the job does not run.
@@ -142,7 +145,9 @@ pub struct AdversaryReport {
 fn noise_of_sum(plan: &Plan, operation: &OperationPlan) -> Option<f64> {
     let divisor = if operation.operation.is_training() { plan.batch } else { 1.0 };
     let release = operation.release()?;
-    Some(release.sigma_local * f64::from(plan.thresholds.n).sqrt() / (release.scale * divisor))
+    Some(
+        release.share_deviation() * f64::from(plan.thresholds.n).sqrt() / (release.scale * divisor),
+    )
 }
 
 impl PlanReport {
@@ -223,7 +228,8 @@ impl PlanReport {
             split: plan.describe_split(spec, declared, false),
             mode: spec.privacy.mode,
             batch: plan.batch,
-            vector_bytes: vector_len * 4,
+            vector_bytes: main.lanes().packed_bytes(vector_len),
+            traffic: plan.traffic(),
             chunks: vector_len.div_ceil(CHUNK_LANES),
             noise: Operation::ALL
                 .map(|kind| (kind, plan.for_operation(kind).and_then(noise)))
@@ -282,6 +288,7 @@ impl PlanReport {
             ("evaluation rounds", evaluations.unwrap_or_default()),
             ("records per round, on average", format!("{:.0}", self.batch)),
             ("vector per agency and round", format!("{bytes} bytes in {chunks} chunk{plural}")),
+            ("network", self.traffic.describe()),
         ])
     }
 

@@ -144,8 +144,7 @@ fn assert_caught_in_compact(mutant: Mutant, expected_failure: &str) {
 fn faults_of_the_compact_encoding_are_caught() {
     assert_caught_in_compact(Mutant::RotationOwn, "rounding.largest");
     assert_caught_in_compact(Mutant::RotationStretched, "sensitivity.alone");
-    assert_caught_in_compact(Mutant::RoundingShared, "rounding.coordinates");
-    assert_caught_in_compact(Mutant::RoundingUncounted, "noise.deviation");
+    assert_caught_in_compact(Mutant::RoundingFirst, "rounding.after-noise");
 }
 
 #[test]

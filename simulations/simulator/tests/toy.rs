@@ -577,11 +577,10 @@ fn compact_encoding_trains_as_well_on_fewer_bytes() {
         statement.verify().unwrap();
         let claims = statement.claims.as_ref().unwrap();
         assert!(claims.mechanism.contains("Hadamard"), "{}", claims.mechanism);
-        // Index 2 is `Adversary::Colluders`. The compact encoding's rounding adds 1e-15 to delta for each reserved
-        // training attempt.
+        // Index 2 is `Adversary::Colluders`. Rounding after the noise takes nothing from delta.
         let claim = claims.adversaries[2].guarantee.as_ref().unwrap();
-        let release = claims.releases.last().unwrap();
-        assert_eq!(claim.delta_terms.rounding, f64::from(release.count) * 1e-15);
+        assert!(claims.releases.last().unwrap().release.step.is_some());
+        assert_eq!(claim.delta_terms.rounding, 0.0);
         assert!(compact.epsilon.unwrap() <= 2.0 + 1e-9);
         let (compact_auc, wide_auc) = (compact.test_auc.unwrap(), wide.test_auc.unwrap());
         assert!(compact_auc > wide_auc - 0.1, "{compact_auc}, in wide encoding {wide_auc}");

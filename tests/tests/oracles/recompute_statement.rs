@@ -31,6 +31,7 @@ fn statement(compact: Option<Compact>, accountant: Accountant) -> PrivacyStateme
             noise: Default::default(),
             count_noise: None,
             compact,
+            rounding: None,
             exact: false,
             apart: false,
             fallback_survivors: None,

@@ -1,5 +1,5 @@
-//! Tests of real daemons on connections that are slow, cut during an upload, stalled or proxied. Rounds finish, uploads
-//! resume at the first chunk that the aggregator lacks, and no agency's privacy budget is charged twice for a round.
+//! Tests of real daemons on connections that are slow, cut, stalled or proxied. Rounds finish, transfers
+//! resume at the first missing chunk, and no agency's privacy budget is charged twice for a round.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -32,11 +32,11 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
     let (mut federation, relays) = federation_with_relays(&["isle"]);
     federation.serve_nodes();
     let mut job = federation.job(3);
-    // The model has nearly 300,000 parameters, so an upload takes five chunks and almost a megabyte.
+    // The model has nearly 300,000 parameters, so an upload takes five chunks and over 300,000 bytes.
     job.hidden = "[40000]".into();
     let job = federation.aggregator.submit(&job);
     federation.aggregator.wait_for_round(&job, 1);
-    relays[0].cut_after(500_000);
+    relays[0].cut_after(200_000);
     federation.aggregator.wait_until_done(&job);
     let log = federation.aggregator.process().log();
     let log_rest = log.split("isle has reconnected; its upload resumes at chunk ").nth(1);
@@ -58,6 +58,83 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
     assert_eq!(evidence.rounds_without("isle"), [], "isle must not miss any round");
     assert!(evidence.rounds.iter().all(|r| r.attempt == 0), "no attempt may fail");
     expect_one_charge_per_round(federation.node("isle"), evidence.rounds.len());
+}
+
+/// The job has sums of 0.9 MB, a state of several megabytes, and a release and evidence that are larger still.
+#[test]
+fn every_download_resumes_behind_a_gateway_that_cuts_long_connections() {
+    let (mut federation, relays) = federation_with_relays(&["isle"]);
+    federation.serve_nodes();
+    let mut job = federation.job(8);
+    job.hidden = "[900, 900]".into();
+    relays[0].limit_connections(1_500_000);
+    let job = federation.aggregator.submit(&job);
+    federation.aggregator.wait_for_round(&job, 3);
+    // The node loses its state file, so it must fetch a state that no single connection can carry.
+    let isle = federation.node("isle");
+    assert_eq!(isle.terminate(), Some(0));
+    federation.aggregator.call(&["job", "hold", &job]).ok();
+    let isle = federation.node("isle");
+    let files = std::fs::read_dir(isle.dir()).unwrap().map(|entry| entry.unwrap().path());
+    let states: Vec<_> =
+        files.filter(|path| path.to_string_lossy().contains("node.db-state-")).collect();
+    assert!(states.iter().any(|path| path.metadata().unwrap().len() > 3_000_000), "{states:?}");
+    states.iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    isle.serve();
+    isle.wait_for_session();
+    federation.aggregator.call(&["job", "resume", &job]).ok();
+    let status = federation.aggregator.wait_until_done(&job);
+    federation.wait_for_delivery(&job);
+    let evidence = federation.evidence(&job);
+    let missed = evidence.rounds_without("isle");
+    assert!(missed.iter().all(|(round, _)| (3..8).contains(round)), "{missed:?}");
+    assert_eq!(status["missed_rounds"]["isle"].as_u64().unwrap_or(0), missed.len() as u64);
+    assert!(federation.node("isle").process().log().contains("caught up with the job"));
+
+    let token = ["role", "token", "--role", "operator", "--name", "far"];
+    let file = federation.root().join("far.token");
+    std::fs::write(&file, federation.aggregator.call(&token).last_line()).unwrap();
+    let far = |args: &[&str]| {
+        let mut command = Command::new(binaries::path(Program::Aggregator));
+        command.args(args).args(["--identity", "far"]).current_dir(federation.root());
+        call(command.env_remove("TRIBUTARY_AGGREGATOR_DIR")).ok();
+    };
+    far(&["connect", "--aggregator", &relays[0].url(), "--token-file", "far.token"]);
+    let download = |command: &[&str], out: &str| {
+        let connections = relays[0].connections();
+        far(&[command, &[&job, "--out", out]].concat());
+        assert!(relays[0].connections() >= connections + 3, "{command:?} was not interrupted");
+    };
+    download(&["job", "export"], "far-evidence");
+    download(&["model", "export"], "far.safetensors");
+    download(&["model", "release"], "far-release");
+    let read = |path: &str| std::fs::read(federation.root().join(path)).unwrap();
+    assert!(read("far.safetensors") == read("far-release/model.safetensors"));
+    let sums = |folder: &std::path::Path| std::fs::read(folder.join("sums/0008.bin")).unwrap();
+    assert!(sums(&federation.root().join("far-evidence")) == sums(&federation.export(&job)));
+}
+
+#[test]
+fn resets_at_any_moment_cost_no_round() {
+    let (mut federation, relays) = federation_with_relays(&["west", "isle"]);
+    federation.serve_nodes();
+    relays.iter().for_each(|relay| relay.delay(Duration::from_millis(10)));
+    let job = federation.aggregator.submit(&federation.job(30));
+    federation.aggregator.wait_for_round(&job, 1);
+    let mut resets = 0;
+    while federation.aggregator.status(&job)["state"] == "training" {
+        // The pauses vary, so that the resets fall into all phases.
+        std::thread::sleep(Duration::from_millis(150 + resets * 37 % 200));
+        relays[resets as usize % 2].cut();
+        resets += 1;
+    }
+    federation.aggregator.wait_until_done(&job);
+    let evidence = federation.evidence(&job);
+    assert!(resets >= 5 && evidence.rounds.iter().all(|round| round.attempt == 0), "{resets}");
+    for agency in ["west", "isle"] {
+        assert_eq!(evidence.rounds_without(agency), [], "{agency}");
+        expect_one_charge_per_round(federation.node(agency), evidence.rounds.len());
+    }
 }
 
 #[test]

@@ -40,6 +40,7 @@ impl Federation {
         let short_timeouts = [
             ("step_seconds = 30", "step_seconds = 2"),
             ("train_seconds = 900", "train_seconds = 20"),
+            ("resume_seconds = 300", "resume_seconds = 20"),
         ];
         let mut objects = None;
         let mut processes = if aggregators == 1 {
@@ -54,8 +55,8 @@ impl Federation {
             let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
             let (store, settings) = ObjectStore::start(work)?;
             objects = Some(store);
-            let settings =
-                format!("{settings}[timeouts]\n{}\n{}\n", short_timeouts[0].1, short_timeouts[1].1);
+            let timeouts = short_timeouts.map(|(_, short)| short).join("\n");
+            let settings = format!("{settings}[timeouts]\n{timeouts}\n");
             let cluster_options = (aggregators, settings.as_str());
             tributary_launcher::Federation::cluster(
                 programs,

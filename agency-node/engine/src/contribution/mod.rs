@@ -170,10 +170,11 @@ pub(crate) fn compute_vector(
     let (scale, rotation) = (operation.scale_at(state), operation.rotation(state.completed));
     let is_clipped = operation.local.is_some() && non_finite == 0 && sum.is_mostly_clipped();
     let quantised = sum.quantise(&operation.mechanism.encoding(), scale, rotation, rng);
-    let integers = match noise {
+    let mut integers = match noise {
         Some(noise) => noise.add_to(quantised)?,
         None => quantised.without_noise(),
     };
+    operation.round_to_steps(&mut integers);
     if integers.len() != operation.value_count() {
         let (found, planned) = (integers.len(), operation.value_count() as u32);
         return Err(ContributionError::VectorLength { found, planned });

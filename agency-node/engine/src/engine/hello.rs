@@ -22,16 +22,24 @@ impl Engine {
         }
     }
 
-    /// Builds the first frame of a session. An attempt from the previous session is dropped, because the aggregator
-    /// counted this node as a dropout. If this node's vector for the attempt is already masked, the upload can resume
-    /// instead.
+    /// Returns the number of protocol messages and state chunks that have arrived, which shows whether a session has advanced a job.
+    pub fn job_frames(&self) -> u64 {
+        self.job_frames
+    }
+
+    /// Returns the jobs for which the node is receiving a sum or a state.
+    pub fn downloading_jobs(&self) -> Vec<[u8; 32]> {
+        self.jobs.iter().filter(|job| job.is_downloading()).map(ActiveJob::hash).collect()
+    }
+
+    /// Builds the first frame of a session. It names the attempts and transfers of the previous session, so that the
+    /// aggregator can continue them.
     pub fn hello(&mut self, software_version: &str) -> FromNode {
-        let loses_attempt =
-            |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
-        let interrupted_jobs: Vec<_> =
-            self.jobs.iter().filter(loses_attempt).map(ActiveJob::hash).collect();
-        for job in self.jobs.iter_mut().filter(|job| interrupted_jobs.contains(&job.hash())) {
-            job.abandon_round();
+        self.jobs.iter_mut().for_each(ActiveJob::interrupt);
+        let has_training_job = !self.jobs.training.is_empty();
+        if let Some(query) = self.jobs.query.as_mut().filter(|_| has_training_job) {
+            // The frame has a field for a query's progress only if there is no training job.
+            query.abandon_round();
         }
         // Job offers that this node has deferred can be dropped, because the aggregator offers their jobs again in the
         // new session.
@@ -98,7 +106,8 @@ fn resume_point(job: &ActiveJob, ledger: &BudgetLedger) -> Resume {
         job: job.hash(),
         next_round: round,
         epoch: job.epoch_number(),
-        upload: job.resumable_upload(),
+        attempt: job.attempt_progress(),
+        state: job.transfer.as_ref().map(|transfer| transfer.progress()),
         used,
         identifier: Some(Text::clipped(job.manifest().identifier())),
     }

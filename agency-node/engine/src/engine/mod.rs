@@ -150,6 +150,8 @@ pub struct Engine {
     study_replies: studies::StudyReplies,
     /// The limits and the pinned keys that were published to the aggregator in this session.
     published: tributary_catalogue::PublishedPolicy,
+    /// The number of protocol messages and state chunks that have arrived.
+    job_frames: u64,
 }
 
 /// A stored job that cannot be resumed.
@@ -369,7 +371,7 @@ pub struct StoredJob {
     pub epoch: Option<Vec<u8>>,
     /// The initial state, if it came from another job and no round is certified yet.
     pub start: Option<Vec<u8>>,
-    /// The encoded certified state and its round certificate.
+    /// The encoded certified state and its round certificate. This state or the initial one is empty if its file is lost.
     pub state: Option<(Vec<u8>, Vec<u8>)>,
     /// The number and restart count of the latest key epoch whose start message this node answered.
     pub answered: Option<(u32, u8)>,
@@ -434,6 +436,7 @@ impl Engine {
             offer_limiter: admission::rate_limit::OfferLimiter::default(),
             study_replies: studies::StudyReplies::default(),
             published: Default::default(),
+            job_frames: 0,
         }
     }
 
@@ -497,7 +500,8 @@ impl Engine {
         let placement = self.place_stored_job(&planned);
         self.free_memory_for(&planned, placement);
         let periods = self.period_filter(&planned).map_err(error::RestoreError::Unavailable)?;
-        let mut job = ActiveJob::restore(&self.setup, (planned, periods), placement, stored)?;
+        let mut job =
+            ActiveJob::restore(&self.setup, (planned, periods), placement, (stored, &self.ledger))?;
         self.load_restored(&mut job).map_err(error::RestoreError::Unavailable)?;
         job.prepare_noise(&self.setup.randomness);
         self.postponed_queries.extend(self.jobs.add(job));
@@ -592,6 +596,7 @@ impl Engine {
     /// Handles a frame from the aggregator.
     pub fn handle(&mut self, now: &Now, frame: ToNode) -> Vec<Output> {
         let mut out = Vec::new();
+        self.job_frames += u64::from(matches!(frame, ToNode::Secagg(_) | ToNode::StateChunk(_)));
         match frame {
             ToNode::Welcome(welcome) => {
                 out.push(Output::Note(format!(
@@ -609,6 +614,11 @@ impl Engine {
             ToNode::JobOffer(offer) => self.handle_offer(now, &offer, &mut out),
             ToNode::Secagg(frame) => self.handle_secagg(now, &frame, &mut out),
             ToNode::StateChunk(chunk) => self.handle_state_chunk(&chunk, &mut out),
+            ToNode::Resumed { job, continues } => {
+                if let Some(job) = self.jobs.get_mut(&job) {
+                    job.resume_attempt(continues, &mut out);
+                }
+            }
             ToNode::JobEnd(end) => {
                 self.with_job_in_slot(&end.job, |engine| {
                     engine.handle_job_end(now, &end, &mut out)

@@ -62,7 +62,7 @@ impl JobSlots {
         latest.or(self.training.last()).or(self.query.as_deref())
     }
 
-    /// Returns whether this job's upload can resume after a reconnection, which requires a field for the upload's
+    /// Returns whether this job's attempt can resume after a reconnection, which requires a field for its
     /// progress in the hello frame. A query has such a field only if there is no training job.
     pub(super) fn can_resume(&self, job: &ActiveJob) -> bool {
         !job.job.spec().is_query() || self.training.is_empty()

@@ -4,8 +4,9 @@ use std::io::{self, Cursor, Read};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Status, Streaming};
+use tributary_transport::download::Download;
 use tributary_transport::membership_client;
 use tributary_wire::{Text, v1};
 
@@ -20,9 +21,9 @@ pub struct Aggregator {
 }
 
 /// The bytes of a reply.
-struct Reply<'a> {
-    aggregator: &'a Aggregator,
-    chunks: Streaming<v1::FileChunk>,
+struct Reply<F> {
+    /// Waits for the next chunk, which is empty at the end.
+    next_chunk: F,
     chunk: Cursor<Vec<u8>>,
 }
 
@@ -36,9 +37,13 @@ impl Aggregator {
     pub(super) fn open(&self, job: [u8; 32]) -> io::Result<impl Read> {
         let request =
             v1::CollectReleaseRequest { job: job.to_vec(), state_hash: Vec::new(), tensors: true };
-        let mut client = membership_client(self.channel.clone());
-        let chunks = self.wait(client.collect_release(request))?.into_inner();
-        Ok(Reply { aggregator: self, chunks, chunk: Cursor::default() })
+        let call = |request| {
+            let mut client = membership_client(self.channel.clone());
+            async move { client.collect_release(request).await }
+        };
+        let mut download = self.wait(Download::start(request, call))?;
+        let next_chunk = move || Ok(self.wait(download.next_chunk())?.unwrap_or_default().data);
+        Ok(Reply { next_chunk, chunk: Cursor::default() })
     }
 
     fn wait<T>(&self, call: impl Future<Output = Result<T, Status>>) -> io::Result<T> {
@@ -47,11 +52,10 @@ impl Aggregator {
     }
 }
 
-impl Read for Reply<'_> {
+impl<F: FnMut() -> io::Result<Vec<u8>>> Read for Reply<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.chunk.position() == self.chunk.get_ref().len() as u64 {
-            let next = self.aggregator.wait(self.chunks.message())?;
-            self.chunk = Cursor::new(next.unwrap_or_default().data);
+            self.chunk = Cursor::new((self.next_chunk)()?);
         }
         self.chunk.read(buffer)
     }

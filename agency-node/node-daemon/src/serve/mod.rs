@@ -184,11 +184,12 @@ async fn maintain_session(
     let options = ClientOptions { proxy, ..ClientOptions::default() };
     let mut gate = Gate::new(HeadHasher::load(storage).await?);
     let mut rng = SecretRng::from_os()?;
+    let interrupted_release = delivery::InterruptedRelease::default();
     if let Some(why) = storage.halt().await?.and_then(|halt| halt.why) {
         return Ok(wait_while_halted(&why, dir, metrics, stop).await);
     }
     loop {
-        let started = std::time::Instant::now();
+        let (started, job_frames) = (std::time::Instant::now(), engine.job_frames());
         // Reload the credentials for each connection, because they may have been renewed.
         let credentials = match dir.credentials(config) {
             Ok(credentials) => credentials,
@@ -222,7 +223,12 @@ async fn maintain_session(
                 match renewal {
                     Some(renewal) => {
                         operator.connect(channel.clone());
-                        let _delivery = delivery::start(channel.clone(), dir, config, storage)?;
+                        let _delivery = delivery::start(
+                            (channel.clone(), interrupted_release.clone()),
+                            dir,
+                            config,
+                            storage,
+                        )?;
                         let _status =
                             job_status::start(channel.clone(), &config.agency, storage, metrics);
                         let (engine, operator, certificate_renewed) =
@@ -254,8 +260,8 @@ async fn maintain_session(
             // (`config.tls`), so keep retrying.
             Err(error) => SessionEnd::Refused(error.to_string()),
         };
-        // A long-lived session shows that the connection works, so reset the backoff.
-        if started.elapsed() > max_backoff {
+        // A session that has lasted or has advanced a job shows that the connection works, so reset the backoff.
+        if started.elapsed() > max_backoff || engine.job_frames() > job_frames {
             backoff.reset();
         }
         let wait = match ended {
@@ -285,7 +291,7 @@ async fn maintain_session(
             }
         };
         // Release the data directory only if the engine can restart from its durable state without losing work. An
-        // interrupted upload, for example, must stay in memory to resume in the next session.
+        // interrupted attempt, for example, must stay in memory to resume in the next session.
         let can_restart = engine.can_restart();
         tokio::select! {
             () = stop_requested(stop) => return Ok(LoopExit::Shutdown),

@@ -237,8 +237,6 @@ async fn restore_engine(
         } else if stored.is_query() {
             persist_outputs(engine.resume_query(now, &stored), storage, now).await?;
         } else if let Err(error) = engine.resume(&stored) {
-            let unreadable = storage.model(&hash).await.err();
-            let error = unreadable.map_or_else(|| error.to_string(), |cause| cause.to_string());
             // Keep running if a job cannot be resumed, because exiting would silently remove the agency from the
             // federation.
             tracing::error!(
@@ -247,6 +245,9 @@ async fn restore_engine(
                  --data-dir {} {hash}`",
                 quoted(dir.path())
             );
+        }
+        if stored.state.iter().map(|(state, _)| state).chain(&stored.start).any(Vec::is_empty) {
+            tracing::warn!(job = %hash, "the file of the job's model state is missing or damaged; the node fetches the state again");
         }
         engine.load_checkpoints(&stored.hash(), storage.checkpoints(&hash).await?);
     }

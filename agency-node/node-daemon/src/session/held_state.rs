@@ -9,8 +9,12 @@ use tributary_wire::session::{FromNode, HeldState, StateChunk};
 use crate::engine::Output;
 use crate::state::storage::{Storage, StorageError};
 
-/// Returns the frames that carry the stored state of a job, or one frame that says that there is none.
-pub(super) async fn answer(storage: &Storage, job: [u8; 32]) -> Result<Vec<Output>, StorageError> {
+/// Returns the frames that carry the stored state of a job from `first_chunk` on, or one frame that says that there is none.
+pub(super) async fn answer(
+    storage: &Storage,
+    job: [u8; 32],
+    first_chunk: u32,
+) -> Result<Vec<Output>, StorageError> {
     let hash = hex::encode(job);
     let mut chunks = Vec::new();
     let stored = match storage.model(&hash).await {
@@ -27,11 +31,15 @@ pub(super) async fn answer(storage: &Storage, job: [u8; 32]) -> Result<Vec<Outpu
         && let Ok(completed) = planned.plan().read_state(&state).map(|state| state.completed)
     {
         let round = completed.saturating_sub(1);
-        chunks.extend(StateChunk::split(job, round, &state.into(), &certificate).map(Some));
+        chunks.extend(
+            StateChunk::split(job, round, &state.into(), &certificate)
+                .skip(first_chunk as usize)
+                .map(Some),
+        );
     } else {
         chunks.push(None);
     }
-    let mut sum = storage.evaluation_sum(&hash).await?;
+    let mut sum = storage.evaluation_sum(&hash).await?.filter(|_| first_chunk == 0);
     let frame = |chunk| {
         let evaluation_sum = sum.take().unwrap_or_default();
         Output::Send(FromNode::HeldState(HeldState { job, chunk, evaluation_sum }))

@@ -27,7 +27,7 @@ pub use self::changes::pause;
 pub use self::operator::OperatorState;
 pub(crate) use self::outputs::process_outputs;
 use self::outputs::send;
-use self::progress::Progress;
+use self::progress::{DownloadReports, Progress};
 use crate::approval::hook;
 use crate::data_dir::DataDir;
 use crate::engine::{Engine, Output};
@@ -110,7 +110,7 @@ pub async fn run(
     to_server.send(hello.into()).await.context("sending the hello message")?;
     let opened = tokio::select! {
         () = stop_requested(stop) => return Ok(SessionEnd::Stopped),
-        opened = ServerFrames::open(channel, ReceiverStream::new(outgoing), options) => opened,
+        opened = ServerFrames::open(channel.clone(), ReceiverStream::new(outgoing), options) => opened,
     };
     let mut incoming = match opened {
         Ok(incoming) => incoming,
@@ -127,6 +127,7 @@ pub async fn run(
     };
     let ended = match exchange_frames(
         (&mut incoming, &to_server),
+        (&channel, options),
         resources,
         heartbeat,
         certificate_renewed,
@@ -139,6 +140,11 @@ pub async fn run(
     };
     if ended.as_ref().is_err_and(|error| error.is::<StorageError>()) {
         report_abandoned_attempt(engine, to_server, &mut incoming).await;
+    } else if matches!(
+        ended,
+        Ok(SessionEnd::Stopped | SessionEnd::HandoverRequested | SessionEnd::Halted(_))
+    ) {
+        leave(to_server, &mut incoming).await;
     }
     match ended {
         Ok(SessionEnd::Lost(_)) => {
@@ -191,7 +197,13 @@ async fn report_abandoned_attempt(
             _ => {}
         }
     }
+    leave(to_server, incoming).await;
+}
+
+/// Tells the aggregator that this node is stopping, so that no attempt waits for it to reconnect.
+async fn leave(to_server: mpsc::Sender<NodeFrame>, incoming: &mut ServerFrames) {
     // Queued frames are still sent, after which the aggregator closes the session.
+    let _ = to_server.try_send(FromNode::Leaving.into());
     drop(to_server);
     let drain_incoming = async { while let Ok(Some(_)) = incoming.message().await {} };
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, drain_incoming).await;
@@ -200,6 +212,7 @@ async fn report_abandoned_attempt(
 /// Exchanges frames and applies the decisions of this node's operator and data stewards until the session ends.
 async fn exchange_frames(
     (incoming, to_server): (&mut ServerFrames, &mpsc::Sender<NodeFrame>),
+    connection: (&Channel, &ClientOptions),
     SessionResources { engine, storage, operator, gate, metrics, directory: (dir, lock) }: SessionResources<'_>,
     heartbeat: Duration,
     mut certificate_renewed: watch::Receiver<bool>,
@@ -209,7 +222,7 @@ async fn exchange_frames(
     let mut poll = tokio::time::interval(POLL_INTERVAL);
     poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut handover_requested, mut last_job_frame) = (false, Instant::now());
-    let work_ended = operator.work_ended.clone();
+    let (work_ended, mut downloads) = (operator.work_ended.clone(), DownloadReports::default());
     loop {
         if handover_requested && engine.can_restart() {
             return Ok(SessionEnd::HandoverRequested);
@@ -329,10 +342,10 @@ async fn exchange_frames(
         let is_job_frame =
             matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));
         let started = Instant::now();
-        let progress = Progress::start(&frame, to_server);
-        let outputs = if let ToNode::StateRequest { job } = frame {
+        let progress = Progress::start(&frame, to_server, connection);
+        let outputs = if let ToNode::StateRequest { job, first_chunk } = frame {
             gate.write_all(storage).await?;
-            held_state::answer(storage, job).await?
+            held_state::answer(storage, job, first_chunk).await?
         } else {
             tokio::task::block_in_place(|| engine.handle(&now, frame))
         };
@@ -348,6 +361,7 @@ async fn exchange_frames(
             return Ok(ended);
         }
         if is_job_frame {
+            downloads.report(engine, to_server);
             last_job_frame = Instant::now();
         }
         if let Some(refused) = refusal {

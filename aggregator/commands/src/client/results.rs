@@ -3,14 +3,16 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use tokio_stream::StreamExt as _;
-use tonic::{Code, Status, Streaming};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Response, Status, Streaming};
 use tributary_control_plane::models::fairness;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
 use tributary_daemon::process::ErrorCode;
 use tributary_messages::note;
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::release_list::Release;
+use tributary_transport::download::Download;
 use tributary_wire::control::{FileChunk, JobName, WaiveModel};
 use tributary_wire::v1;
 
@@ -22,9 +24,12 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn fetch_model(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
-        Ok(receiver(
-            self.client.fetch_model(job_request(job)?).await.map_err(status_to_error)?.into_inner(),
-        ))
+        let client = self.client.clone();
+        let call = move |request| {
+            let mut client = client.clone();
+            async move { client.fetch_model(request).await }
+        };
+        receive(job_request(job)?, call).await
     }
 
     /// Resolves the name of a base model. If `name` is a job's identifier, hash prefix or release, this downloads the
@@ -65,9 +70,12 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn fetch_signed_release(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
-        let stream = self.client.fetch_release(job_request(job)?).await;
-        let stream = stream.map_err(status_to_error);
-        Ok(receiver(stream?.into_inner()))
+        let client = self.client.clone();
+        let call = move |request| {
+            let mut client = client.clone();
+            async move { client.fetch_release(request).await }
+        };
+        receive(job_request(job)?, call).await
     }
 
     /// Returns the releases that `model` names, or all if it is empty. Returns `None` if the aggregator keeps no list.
@@ -126,13 +134,12 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn fetch_evidence(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
-        Ok(receiver(
-            self.client
-                .fetch_evidence(job_request(job)?)
-                .await
-                .map_err(status_to_error)?
-                .into_inner(),
-        ))
+        let client = self.client.clone();
+        let call = move |request| {
+            let mut client = client.clone();
+            async move { client.fetch_evidence(request).await }
+        };
+        receive(job_request(job)?, call).await
     }
 }
 
@@ -153,9 +160,23 @@ fn parse_releases(reply: &v1::ReleasesReply) -> anyhow::Result<Vec<Release>> {
     Ok(releases)
 }
 
-fn receiver(stream: Streaming<v1::FileChunk>) -> FileReceiver {
-    let parse_chunk = |chunk: Result<v1::FileChunk, Status>| -> anyhow::Result<FileChunk> {
-        Ok(FileChunk::try_from(chunk.map_err(status_to_error)?)?)
-    };
-    FileReceiver::new(stream.map(parse_chunk))
+/// Starts a download that resumes after a broken connection.
+async fn receive<F, R>(request: v1::JobRequest, call: F) -> anyhow::Result<FileReceiver>
+where
+    F: FnMut(Request<v1::JobRequest>) -> R + Send + 'static,
+    R: Future<Output = Result<Response<Streaming<v1::FileChunk>>, Status>> + Send,
+{
+    let mut download = Download::start(request, call).await.map_err(status_to_error)?;
+    let (sender, chunks) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while let Some(chunk) = download.next_chunk().await.transpose() {
+            let chunk =
+                chunk.map_err(status_to_error).and_then(|chunk| Ok(FileChunk::try_from(chunk)?));
+            let has_failed = chunk.is_err();
+            if sender.send(chunk).await.is_err() || has_failed {
+                return;
+            }
+        }
+    });
+    Ok(FileReceiver::new(ReceiverStream::new(chunks)))
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use tokio::sync::Notify;
 use tokio_stream::{Stream, StreamExt as _};
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 use tributary_job::WrittenJob;
 use tributary_job::manifest::MANIFEST_VERSION;
@@ -18,7 +19,7 @@ use tributary_model_files::release_list::Release;
 use tributary_secagg::Identity;
 use tributary_store::Store;
 use tributary_transport::v1::control_server::Control;
-use tributary_transport::{Member, Role};
+use tributary_transport::{Member, Role, download};
 use tributary_wire::control::{
     AccessRequested, ArrangeJob, CloseStudy, IssueToken, IssuedToken, JobName, ProjectChange,
     ProjectChanged, RequestAccess, Revoke, SubmissionReply, SubmitJob, WaiveModel,
@@ -299,12 +300,13 @@ impl Control for ControlService {
     }
 
     async fn fetch_model(&self, request: Request<v1::JobRequest>) -> Reply<Self::FetchModelStream> {
+        let headers = request.metadata().clone();
         let (caller, job) = self.authorise_results(request).await?;
         let (_, files) = crate::models::export::model(&self.store, &job, &caller.submitter())
             .await
             .map_err(export_error)?;
         self.log_event(&caller, AuditEvent::ModelExported { job: job.id.clone() }).await?;
-        Ok(stream_files(files))
+        stream_files(&headers, files).await
     }
 
     async fn show_lineage(&self, request: Request<v1::LineageRequest>) -> Reply<v1::LineageReport> {
@@ -317,6 +319,7 @@ impl Control for ControlService {
         &self,
         request: Request<v1::JobRequest>,
     ) -> Reply<Self::FetchReleaseStream> {
+        let headers = request.metadata().clone();
         let (caller, job) = self.authorise_results(request).await?;
         let (recipient, identity, key) =
             (caller.submitter(), self.identity.clone(), self.dir.release_key());
@@ -325,7 +328,7 @@ impl Control for ControlService {
                 .await
                 .map_err(export_error)?;
         self.log_event(&caller, AuditEvent::ModelExported { job: job.id.clone() }).await?;
-        Ok(stream_files(files))
+        stream_files(&headers, files).await
     }
 
     async fn waive_model(
@@ -369,6 +372,7 @@ impl Control for ControlService {
         &self,
         request: Request<v1::JobRequest>,
     ) -> Reply<Self::FetchEvidenceStream> {
+        let headers = request.metadata().clone();
         let (caller, job) = self.authorise_results(request).await?;
         if matches!(caller, Caller::Member(Member::Person(Role::Researcher, _)))
             && !job.spec().map_err(OperationError::from)?.is_query()
@@ -383,7 +387,7 @@ impl Control for ControlService {
         let files =
             crate::models::export::evidence(&self.store, &job).await.map_err(export_error)?;
         self.log_event(&caller, AuditEvent::EvidenceGiven { job: job.id.clone() }).await?;
-        Ok(stream_files(files))
+        stream_files(&headers, files).await
     }
 
     async fn arrange_job(
@@ -552,7 +556,11 @@ fn stream_items<T: Send + 'static>(items: Vec<T>) -> Response<ReplyStream<T>> {
     Response::new(Box::pin(tokio_stream::iter(items).map(Ok)))
 }
 
-/// Streams files in chunks, at the pace of the connection.
-fn stream_files(files: FileSender) -> Response<ReplyStream<v1::FileChunk>> {
-    Response::new(Box::pin(files.stream().map(chunk_message)))
+/// Streams files in chunks, at the pace of the connection. The request's `headers` tell where an interrupted download resumes.
+async fn stream_files(
+    headers: &MetadataMap,
+    files: FileSender,
+) -> Reply<ReplyStream<v1::FileChunk>> {
+    let reply = download::reply(headers, files.stream().map(chunk_message)).await?;
+    Ok(reply.map(|chunks| Box::pin(chunks) as ReplyStream<_>))
 }

@@ -120,10 +120,10 @@ pub struct CapacityConfig {
     /// Number of threads for unmasking sums and for hashing. Default: the number of cores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
-    /// Number of nodes that may upload their vectors concurrently. Default: 4. Each large unfinished upload is kept in a
-    /// scratch file. If an upload stalls for a quarter of `timeouts.step_seconds`, an additional upload may start, so
-    /// on unreliable links plan disk space for `3 * uploads` scratch files. More than `uploads` nodes may also upload
-    /// at once if their vectors total at most 4 MiB.
+    /// A limit on the number of nodes that upload their vectors concurrently. Each large unfinished upload is kept in a scratch
+    /// file. By default, as many upload as fit into an eighth of the free disk space, from 4 to 64. If an upload stalls for a
+    /// quarter of `timeouts.step_seconds`, an additional upload may start, up to three times the limit. More nodes may also
+    /// upload at once if their vectors total at most 4 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<NonZeroUsize>,
 }
@@ -135,6 +135,7 @@ impl CapacityConfig {
         Capacity {
             threads: self.threads.unwrap_or_else(cores),
             uploads: self.uploads.unwrap_or(Capacity::default().uploads),
+            scratch_bytes: if self.uploads.is_some() { 0 } else { u64::MAX },
             ..Capacity::default()
         }
     }
@@ -147,19 +148,22 @@ pub struct TimeoutConfig {
     /// Time limit for all of a job's agencies to accept the job. When it expires, a training job is held until they
     /// do, and a query or an analysis ends.
     pub gather_seconds: u32,
-    /// Timeout for each protocol step that `train_seconds` does not cover.
+    /// Timeout for each protocol step that `train_seconds` does not cover. A round waits a third of this time for a node whose
+    /// connection has broken.
     pub step_seconds: u32,
-    /// Timeout for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload resets the
-    /// timeout, but all uploads together may take at most `20 * train_seconds * ceil(agencies / capacity.uploads)`
-    /// seconds. A node that is still computing also resets the timeout, for at most `20 * train_seconds` seconds or,
-    /// if that is longer, 20 times the plan's bound on that round on one processor core.
-    /// Once a quorum has confirmed the new state, the other agencies get as much further
-    /// time as the quorum took to confirm, and at least `step_seconds`.
+    /// Timeout for a step in which nodes train, upload, or download a sum or a state. Each new chunk of a transfer resets the
+    /// timeout, but the transfer may take at most this time plus the time that its size needs at 0.1 Mbit/s. A node that is
+    /// still computing also resets the timeout, for at most `20 * train_seconds` seconds or, if that is longer, 20 times the
+    /// plan's bound on that round on one processor core. Once a quorum has confirmed the new state, an agency that reports no
+    /// progress gets as much further time as the step has taken, and at least `step_seconds`.
     pub train_seconds: u32,
     /// A ceiling on the time for which nodes that are still computing can extend a round beyond `train_seconds`, counted from
     /// the start of their work. Without it, the limit that follows from a large model's plan can be weeks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_computing_seconds: Option<u32>,
+    /// How long a round waits for a node that is late or whose connection has broken, if agencies have paid for the round and it
+    /// would fail without that node. `rejoin_seconds` applies if it is shorter.
+    pub resume_seconds: u32,
     /// How long a job with too few agencies for its next round waits for agencies to reconnect. After that, a training job
     /// is held until they return, and an analysis fails.
     pub rejoin_seconds: u32,
@@ -175,6 +179,7 @@ impl Default for TimeoutConfig {
             step_seconds: 30,
             train_seconds: 900,
             max_computing_seconds: None,
+            resume_seconds: 300,
             rejoin_seconds: 3600,
             drain_seconds: 15,
         }
@@ -240,6 +245,7 @@ impl Config {
             timeouts.gather_seconds,
             timeouts.step_seconds,
             timeouts.train_seconds,
+            timeouts.resume_seconds,
             timeouts.rejoin_seconds,
         ];
         if timeout_values.contains(&0) || timeouts.max_computing_seconds == Some(0) {
@@ -271,6 +277,7 @@ impl TimeoutConfig {
             gather: millis(self.gather_seconds),
             step: millis(self.step_seconds),
             train: millis(self.train_seconds),
+            resume: millis(self.resume_seconds),
             rejoin: millis(self.rejoin_seconds),
             max_computing: self.max_computing_seconds.map(millis),
         }

@@ -3,6 +3,7 @@
 
 use std::num::NonZeroUsize;
 
+use tributary_dp::Rotation;
 use tributary_job::Plan;
 use tributary_job::spec::TrainingSpec;
 use tributary_messages::{Diagnostic, note};
@@ -30,10 +31,10 @@ impl ResourceEstimate {
         let (main_operation, state_bytes) = (plan.main(), plan.state_bytes(training).1 as u64);
         let packed_sum_bytes =
             main_operation.lanes().packed_bytes(main_operation.vector_len as usize) as u64;
-        // With compact encoding, the aggregator undoes the vectors' random rotation on the whole sum, in a buffer of
-        // 64-bit values.
-        let rotation_buffer =
-            main_operation.rotation_key.map_or(0, |_| 8 * u64::from(main_operation.vector_len));
+        // With compact encoding, the aggregator undoes the rotation of up to three blocks at a time, in 64-bit values.
+        let len = main_operation.vector_len as usize;
+        let rotated = main_operation.step().map_or(0, |_| len.min(3 * Rotation::block_size(len)));
+        let rotation_buffer = 8 * rotated as u64;
         let memory = state_bytes + state_bytes.max(packed_sum_bytes + rotation_buffer);
         // Scratch files hold the model state before and after a round, and the unfinished uploads.
         let scratch_bytes =

@@ -117,6 +117,12 @@ pub struct JobStatus {
     /// The agency for which the recent rounds have mostly waited, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slowest: Option<String>,
+    /// Whether the rounds have waited for that agency's transfers more than for its computing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub slowest_is_link: bool,
+    /// For each agency whose vector is missing from certified rounds, the number of those rounds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub missed_rounds: BTreeMap<String, u32>,
     /// Whether the job is retired, which hides it from lists by default.
     #[serde(default)]
     pub retired: bool,
@@ -251,6 +257,8 @@ impl JobStatus {
             held_since: held_since.map(format_utc),
             round_millis: progress.round_millis,
             slowest: progress.slowest,
+            slowest_is_link: progress.slowest_is_link,
+            missed_rounds: progress.missed_rounds,
             retired: false,
             archived_at: ArchiveSummary::from_job(job)
                 .ok()

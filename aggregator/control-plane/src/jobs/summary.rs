@@ -52,6 +52,8 @@ impl JobStatus {
             rounds: self.rounds,
             remaining_seconds: round_millis.map(|millis| millis.saturating_mul(rounds_left) / 1000),
             slowest: self.slowest.clone().filter(|_| is_advancing),
+            slowest_is_link: self.slowest_is_link && is_advancing,
+            missed_rounds: self.missed_rounds.clone(),
             waits,
             stands_still,
             held_since,

@@ -25,6 +25,10 @@ const ALREADY_ENDED_REMEDY: &str = "; the agency has left the job, or its node w
 pub(super) struct Member {
     pub(super) connected: bool,
     pub(super) accepted: bool,
+    /// When the connection broke, while the job still waits for the node. It counts as connected until then.
+    pub(super) paused_since: Option<u64>,
+    /// The number of certified rounds whose sums lack this agency.
+    pub(super) missed_rounds: u32,
     /// The node's last known progress in this job, including its completed rounds and its key epoch.
     pub(super) resume: Resume,
     /// The reason why the agency defers the job.
@@ -60,6 +64,16 @@ impl Coordinator {
         resume: Resume,
         effects: &mut Vec<Effect>,
     ) {
+        let names_attempt = resume.attempt.is_some();
+        let resume = self.repeat_certificate(node, resume, effects);
+        let resumes = self.can_resume(node, &resume);
+        if !resumes && self.member(node).is_some_and(|member| member.paused_since.is_some()) {
+            self.on_disconnected(now, node, effects);
+        }
+        let continues = resumes && self.is_in_running_attempt(node, &resume);
+        if names_attempt {
+            effects.push(Effect::Resumed(node, continues));
+        }
         if let Stage::Ended { end, reason } = &self.stage {
             let certificate = self.certificate.as_ref().map(|qc| qc.encode());
             let (complete, reason) = (*end == EndReason::Completed, reason.clone());
@@ -72,7 +86,7 @@ impl Coordinator {
         let has_begun = self.epoch_facts.is_some();
         if let Some(member) = self.member_mut(node) {
             member.connected = true;
-            member.accepted = false;
+            (member.accepted, member.paused_since) = (resumes, None);
             member.deferral = None;
             // A busy node is offered the job again in the same session, whose report is outdated once the job has begun.
             if member.busy.take().is_none() || !has_begun {
@@ -80,19 +94,25 @@ impl Coordinator {
                 member.resume = resume;
                 member.resume.completed = resume.completed.filter(|_| !start_state_unknown);
             }
-            effects.push(Effect::Offer(node));
+            // A node that may not begin another round would answer an offer by leaving its attempt.
+            if !continues {
+                effects.push(Effect::Offer(node));
+            }
         }
         if let Some(reason) = self.rollback_reason() {
             return self.halt(reason, effects);
         }
-        self.resume_paused_upload(now, node, resume, effects);
+        self.resume_fetch(node, effects);
+        if resumes {
+            self.resume(now, node, &resume, effects);
+        }
     }
 
     pub(super) fn on_disconnected(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Some(member) = self.member_mut(node) else { return };
         // A node that has ended the job says so again in its next session.
         (member.has_ended_job, member.postponed_refusal) = (false, None);
-        member.connected = false;
+        (member.connected, member.paused_since) = (false, None);
         member.accepted = false;
         member.deferral = None;
         member.busy = None;
@@ -139,7 +159,7 @@ impl Coordinator {
                 self.shorten_rejoin_wait(now);
             }
             Stage::Waiting { .. } => self.begin_attempt(now, effects),
-            // The node reconnected during its upload, and is taking part already.
+            // The node reconnected during the attempt, and is taking part already.
             Stage::Running(a) if a.cohort.contains(node) && !a.dropped.contains(node) => {}
             Stage::Running(_) => {
                 let text = match self.check_eligible(node) {
@@ -191,7 +211,8 @@ impl Coordinator {
 
     /// Returns the agencies that have no session and are not excluded.
     pub(super) fn missing(&self) -> Vec<String> {
-        self.members_where(|m| !m.connected && m.busy.is_none() && m.excluded.is_none())
+        let has_no_session = |m: &Member| !m.connected || m.paused_since.is_some();
+        self.members_where(|m| has_no_session(m) && m.busy.is_none() && m.excluded.is_none())
     }
 
     /// Describes the excluded agencies, grouped by reason. Empty if there are none.
@@ -329,7 +350,8 @@ impl Coordinator {
         let name = self.name(node);
         self.absence.deferring.insert(node);
         let Some(member) = self.member_mut(node) else { return };
-        member.accepted = false;
+        // The node drops a state that it has partly received.
+        (member.accepted, member.resume.state) = (false, None);
         // Ignore a repeated deferral, so that it cannot fill the log.
         if member.deferral.as_ref() == Some(&reason) {
             return;

@@ -3,7 +3,6 @@
 //! It must stay independent of transport, storage and clocks. It identifies agencies by roster index, and never holds a
 //! single agency's unmasked vector, only sums.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_job::{
@@ -28,9 +27,9 @@ mod hold;
 mod key_agreement;
 mod lost_records;
 mod members;
-mod pauses;
 mod recovery;
 mod refresh;
+mod resumption;
 mod retries;
 mod rounds;
 mod status;
@@ -38,10 +37,11 @@ mod time_limits;
 mod turns;
 mod weight;
 
-use deadlines::UploadTurns;
+use deadlines::{TransferSizes, UploadTurns};
 use hold::Hold;
 use members::Member;
 use recovery::Recovery;
+use resumption::SentFrame;
 use retries::Retries;
 use time_limits::Absence;
 use weight::WeightRule;
@@ -121,6 +121,16 @@ struct Attempt {
     phase: ServerPhase,
     phase_started: u64,
     deadline: u64,
+    /// The nodes that were sent a state for this attempt.
+    catching_up: NodeSet,
+    /// The sizes of what each node may have to transfer.
+    sizes: TransferSizes,
+    /// The number of vectors that the sum needs.
+    min_survivors: u16,
+    /// The number of signatures that each certificate needs.
+    quorum: u16,
+    /// Whether an upload is charged to a privacy budget.
+    costs_budget: bool,
     /// The bytes received from the nodes that take part in this attempt.
     bytes_up: u64,
     /// Whether uploads were permitted (the upload grant), after which nodes may have charged privacy budget.
@@ -141,8 +151,8 @@ struct Attempt {
     late: NodeSet,
     /// The state of upload scheduling.
     turns: UploadTurns,
-    /// Nodes that disconnected during their upload, each with its deadline for reconnecting.
-    paused: BTreeMap<NodeIndex, u64>,
+    /// The frames of the current phase, for nodes that reconnect.
+    sent: Vec<SentFrame>,
     /// The sum and the next state, once the sum is unmasked.
     unmasked: Option<(PackedSum, SpooledState)>,
 }
@@ -299,6 +309,11 @@ impl Coordinator {
                 member.excluded = Some(why.clone());
             }
         }
+        for (node, rounds) in &snapshot.missed_rounds {
+            if let Some(member) = coordinator.member_mut(NodeIndex(*node)) {
+                member.missed_rounds = *rounds;
+            }
+        }
         // `strikes` is the node's number of protocol violations.
         for (node, strikes) in &snapshot.evictions {
             if let Some(member) = coordinator.member_mut(NodeIndex(*node)) {
@@ -384,7 +399,8 @@ impl Coordinator {
         let mut effects = Vec::new();
         match event {
             Event::Connected(node, resume) => self.on_connected(now, node, resume, &mut effects),
-            Event::Disconnected(node) => self.on_session_lost(now, node, &mut effects),
+            Event::Disconnected(node) => self.on_disconnected(now, node, &mut effects),
+            Event::SessionLost(node) => self.on_session_lost(now, node, &mut effects),
             Event::Accepted(node) => self.on_accepted(now, node, &mut effects),
             Event::Refused(node, refusal, reason) => {
                 self.on_refused(now, node, refusal, reason, &mut effects);
@@ -402,6 +418,9 @@ impl Coordinator {
             }
             Event::Cancelled(reason) => self.end(now, EndReason::Other, reason, &mut effects),
             Event::Tick => self.tick(now, &mut effects),
+        }
+        if !self.in_attempt() {
+            self.expire_pauses(now, &mut effects);
         }
         self.advance_recovery(now, &mut effects);
         effects
@@ -507,6 +526,10 @@ impl Coordinator {
             checkpoint: self.checkpoint.clone(),
             excluded: excluded.collect(),
             evictions: with_strikes.map(|(i, m)| (i, m.strikes)).collect(),
+            missed_rounds: members()
+                .filter(|(_, m)| m.missed_rounds > 0)
+                .map(|(i, m)| (i, m.missed_rounds))
+                .collect(),
             uncounted_attempts: self.retries.uncounted,
             unpaid_attempt: self.retries.interrupted.clone(),
             held_since: self.hold.since,

@@ -40,6 +40,8 @@ pub(super) struct Recovery {
 struct Fetch {
     node: NodeIndex,
     deadline: u64,
+    /// When the node lost its session, if it has none.
+    absent_since: Option<u64>,
     chunks: u32,
     state: Vec<u8>,
     certificate: Vec<u8>,
@@ -84,15 +86,21 @@ impl Coordinator {
 
     /// Asks the next node for its state, or applies the postponed refusals once no newer state can be expected.
     pub(super) fn advance_recovery(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let is_awaited = |fetch: &Fetch| {
-            now.millis < fetch.deadline && self.member(fetch.node).is_some_and(|m| m.connected)
-        };
-        if self.recovery.fetch.as_ref().is_some_and(is_awaited) {
-            return;
+        let is_connected = |fetch: &Fetch| self.member(fetch.node).is_some_and(|m| m.connected);
+        let is_connected = self.recovery.fetch.as_ref().is_some_and(is_connected);
+        if let Some(fetch) = &mut self.recovery.fetch {
+            // A node that has sent a part of its state may reconnect and send the rest.
+            let may_return = !is_connected
+                && fetch.chunks > 0
+                && now.millis < *fetch.absent_since.get_or_insert(now.millis) + self.timeouts.step;
+            if now.millis < fetch.deadline && (is_connected || may_return) {
+                return;
+            }
         }
         self.recovery.fetch = self.next_state_source().map(|node| Fetch {
             node,
             deadline: now.millis + self.timeouts.train,
+            absent_since: None,
             chunks: 0,
             state: Vec::new(),
             certificate: Vec::new(),
@@ -102,7 +110,7 @@ impl Coordinator {
             if let Some(member) = self.member_mut(node) {
                 member.state_requests += 1;
             }
-            return effects.push(Effect::RequestState(node));
+            return effects.push(Effect::RequestState(node, 0));
         }
         let Some(due) = self.recovery.refusals_due else { return };
         let has_answered = |m: &Member| {
@@ -116,6 +124,15 @@ impl Coordinator {
                     self.on_refused(now, node, Refusal::Final, reason, effects);
                 }
             }
+        }
+    }
+
+    /// Asks a node that has reconnected for the rest of the state that it was sending.
+    pub(super) fn resume_fetch(&mut self, node: NodeIndex, effects: &mut Vec<Effect>) {
+        if let Some(fetch) = self.recovery.fetch.as_mut().filter(|fetch| fetch.node == node)
+            && fetch.absent_since.take().is_some()
+        {
+            effects.push(Effect::RequestState(node, fetch.chunks));
         }
     }
 

@@ -1,16 +1,14 @@
 //! Secure rounds: choosing the cohort, carrying out the protocol's outputs, certifying the result.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use tributary_job::{AttemptKind, AttemptPlan, StepError, Summands};
 use tributary_secagg::{
-    Digest, Fault, Limits, NodeIndex, NodeMessage, NodeSet, PackedSum, Party, ResultQc, RoundView,
-    ServerOutput, ServerPhase, ServerRound,
+    CHUNK_LANES, Digest, Fault, Limits, NodeIndex, NodeMessage, NodeSet, PackedSum, Party,
+    ResultQc, RoundView, ServerOutput, ServerPhase, ServerRound,
 };
 use tributary_wire::reasons::{EndReason, HoldCause};
 
-use super::{Attempt, Coordinator, Retries, Stage, UploadTurns};
+use super::{Attempt, Coordinator, Retries, Stage, TransferSizes, UploadTurns};
 use crate::attempts::{AttemptError, NextAttempt};
 use crate::event::{CertifiedOutcome, DurableUpdate, Effect, Now};
 use crate::record::{KIND_ROUND, RoundEntry};
@@ -146,6 +144,14 @@ impl Coordinator {
             phase: ServerPhase::Committing,
             phase_started: now.millis,
             deadline: now.millis + self.timeouts.train,
+            sizes: TransferSizes {
+                vector: bytes,
+                chunk: operation.lanes().packed_bytes(CHUNK_LANES) as u64,
+                state: self.job.state_bytes().1 as u64,
+            },
+            min_survivors: operation.min_survivors().max(self.job.plan().thresholds.u_min),
+            quorum: self.job.plan().thresholds.quorum,
+            costs_budget: operation.release().is_some() && kind != AttemptKind::Empty,
             bytes_up: 0,
             upload_granted: false,
             is_stored_as_unpaid: false,
@@ -156,7 +162,8 @@ impl Coordinator {
             left_after_grant: NodeSet::new(roster_size),
             late: NodeSet::new(roster_size),
             turns: UploadTurns::new(roster_size, uploads.get()),
-            paused: BTreeMap::new(),
+            sent: Vec::new(),
+            catching_up: NodeSet::new(roster_size),
             unmasked: None,
         }));
         self.persist_with_round(effects);
@@ -285,7 +292,7 @@ impl Coordinator {
     }
 
     /// Sends a message to its connected recipients, encoding it only once.
-    pub(super) fn send(&self, output: ServerOutput, effects: &mut Vec<Effect>) {
+    pub(super) fn send(&mut self, output: ServerOutput, effects: &mut Vec<Effect>) {
         let (nodes, message) = match output {
             ServerOutput::Send(node, message) => {
                 (NodeSet::from_nodes(self.job.roster().size(), [node]), message)
@@ -294,13 +301,18 @@ impl Coordinator {
             _ => return,
         };
         let frame = message.frame();
+        if let Stage::Running(attempt) = &mut self.stage {
+            attempt.remember(&nodes, &message, &frame);
+        }
         // Nodes that left during the key agreement receive none of its messages, even if they have reconnected.
         let left = match &self.stage {
             Stage::Keying { left, .. } => left.clone(),
             _ => NodeSet::new(self.job.roster().size()),
         };
         let nodes = nodes.difference(&left);
-        let connected = |n: &NodeIndex| self.member(*n).is_some_and(|m| m.connected);
+        let connected = |n: &NodeIndex| {
+            self.member(*n).is_some_and(|m| m.connected && m.paused_since.is_none())
+        };
         effects.extend(nodes.iter().filter(connected).map(|n| Effect::Secagg(n, frame.clone())));
     }
 
@@ -370,6 +382,9 @@ impl Coordinator {
         self.hold_if_rows_do_not_fit(now, effects);
         self.recovery.is_current = true;
         self.survivors_last = entry.survivors.clone();
+        for (index, member) in (0..).zip(&mut self.members) {
+            member.missed_rounds += u32::from(!survivors.contains(NodeIndex(index)));
+        }
         for node in survivors.iter().filter(|n| !attempt.dropped.contains(*n)) {
             if let Some(member) = self.members.get_mut(usize::from(node.0)) {
                 member.resume.completed = Some(self.state.completed);
@@ -414,7 +429,7 @@ impl Coordinator {
 
     /// Sends the newest certified state to cohort members that missed rounds. Before the first certified round, sends
     /// the predecessor's model instead, if this job continues another job.
-    fn bring_up_to_date(&mut self, cohort: &NodeSet, effects: &mut Vec<Effect>) {
+    pub(super) fn bring_up_to_date(&mut self, cohort: &NodeSet, effects: &mut Vec<Effect>) {
         let completed = self.state.completed;
         let certificate = self.certificate.as_ref().map(ResultQc::encode);
         if certificate.is_none() && self.job.manifest().start.is_none() {
@@ -428,8 +443,12 @@ impl Coordinator {
                 continue;
             }
             member.resume.completed = Some(completed);
+            let received = member.resume.state.take();
+            if let Stage::Running(attempt) = &mut self.stage {
+                attempt.catching_up.insert(node);
+            }
             let Some(certificate) = certificate.clone() else {
-                effects.push(Effect::Start(node));
+                effects.push(Effect::Start(node, received));
                 continue;
             };
             let state =
@@ -437,7 +456,7 @@ impl Coordinator {
                     Ok(state) => state.clone(),
                     Err(error) => return self.halt_on_scratch_error(error, effects),
                 };
-            effects.push(Effect::State { node, completed, state, certificate });
+            effects.push(Effect::State { node, completed, state, certificate, received });
         }
     }
 

@@ -3,6 +3,7 @@
 //! The status is derived from the current state of each agency and the coordinator's `Stage`, so that a wait caused by
 //! the aggregator is never attributed to agencies.
 
+use tributary_secagg::{NodeIndex, ServerPhase};
 use tributary_wire::reasons::{EndReason, PauseReason};
 
 use super::members::Member;
@@ -55,6 +56,9 @@ impl Coordinator {
             }
             Stage::Ended { reason, .. } => (JobPhase::Ended, reason.clone(), Vec::new(), 0),
         };
+        let with_missed = (0..).zip(&self.members).filter(|(_, member)| member.missed_rounds > 0);
+        let missed_rounds =
+            with_missed.map(|(index, member)| (self.name(NodeIndex(index)), member.missed_rounds));
         Progress {
             phase,
             step,
@@ -72,6 +76,9 @@ impl Coordinator {
             survivors_last: self.survivors_last.clone(),
             round_millis: None,
             slowest: None,
+            slowest_is_link: false,
+            is_transferring: matches!(&self.stage, Stage::Running(attempt) if matches!(attempt.phase, ServerPhase::Uploading | ServerPhase::Certifying)),
+            missed_rounds: missed_rounds.collect(),
         }
     }
 

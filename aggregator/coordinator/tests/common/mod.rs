@@ -22,13 +22,19 @@ use tributary_job::{
 };
 use tributary_secagg::{
     Digest, Identity, Limits, NodeConfig, NodeEpoch, NodeEpochHello, NodeEpochKem, NodeEpochPeers,
-    NodeIndex, NodeMessage, NodeOutput, NodeRound, ResultQc, RoundView, ServerMessage,
+    NodeIndex, NodeMessage, NodeOutput, NodePhase, NodeRound, ResultQc, RoundView, ServerMessage,
 };
 use tributary_wire::reasons::stored::parse_refusal;
-use tributary_wire::session::{HeldState, StateChunk, UsedNumbers};
+use tributary_wire::session::{AttemptProgress, HeldState, StateChunk, UsedNumbers};
 
-pub const TIMEOUTS: Timeouts =
-    Timeouts { gather: 1000, step: 100, train: 500, rejoin: 5000, max_computing: None };
+pub const TIMEOUTS: Timeouts = Timeouts {
+    gather: 1000,
+    step: 100,
+    train: 500,
+    resume: 1000,
+    rejoin: 5000,
+    max_computing: None,
+};
 
 const JOB: &str = r#"
 name = "toy"
@@ -109,6 +115,8 @@ pub struct Node {
     pub refuses: bool,
     /// The reason that it then gives.
     pub refusal: &'static str,
+    /// The number of further frames after which the node's connection breaks.
+    pub frames_until_reset: Option<usize>,
     /// Whether the node ignores all protocol frames.
     pub mute: bool,
     /// Selects the node's messages that wait in `held` until the test sends them.
@@ -120,6 +128,12 @@ pub struct Node {
     pub last_charge: Option<(u32, u16)>,
     /// Whether the node changes a parameter of the state that it returns to the coordinator.
     pub alters_state: bool,
+    /// The number of times that the node's process has started.
+    starts: u8,
+    /// The node's messages in its attempt, except for its vector.
+    sent: Vec<NodeMessage>,
+    /// The number of chunks of sums that were delivered to the node.
+    pub sum_chunks: usize,
 }
 
 pub struct Federation {
@@ -288,12 +302,16 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
             online: false,
             refuses: false,
             refusal: "policy-epsilon: 3, at most 2",
+            frames_until_reset: None,
             mute: false,
             hold: None,
             held: VecDeque::new(),
             joined: None,
             last_charge: None,
             alters_state: false,
+            starts: 0,
+            sent: Vec::new(),
+            sum_chunks: 0,
         };
         let nodes = keys.into_iter().enumerate().map(node).collect();
         let now = Now { millis: 0, unix: 1_700_000_000 };
@@ -340,20 +358,38 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
             next_attempt: after(node.joined),
             charged_attempts: after(node.last_charge),
         };
-        let resume = Resume { completed: Some(round), epoch, upload: None, used: (round, used) };
+        node.starts += 1;
+        let process = Some([node.starts; 16]);
+        let resume = Resume {
+            completed: Some(round),
+            epoch,
+            process,
+            used: (round, used),
+            ..Resume::default()
+        };
         let me = node.index;
         self.queue_event(Event::Connected(me, resume));
     }
 
-    /// Reconnects a node that still has its masked vector. Its unsent messages are lost.
+    /// Reconnects a node that is still in its attempt. Its unsent messages are lost.
     pub fn reconnect(&mut self, i: usize) {
         let node = &mut self.nodes[i];
         node.held.clear();
+        node.online = true;
         let Keys::Ready(keys) = &node.keys else { panic!("the node has no epoch keys") };
         let resume = Resume {
             completed: Some(node.state.completed),
             epoch: Some(keys.epoch()),
-            upload: node.round.as_ref().map(|round| round.ctx().0),
+            process: Some([node.starts; 16]),
+            attempt: node
+                .round
+                .as_ref()
+                .filter(|round| !matches!(round.phase(), NodePhase::Certified | NodePhase::Aborted))
+                .map(|round| AttemptProgress {
+                    context: round.ctx().0,
+                    sum_chunks: round.sum_chunks(),
+                    awaits_certificate: round.phase() == NodePhase::Attested,
+                }),
             ..Resume::default()
         };
         let me = node.index;
@@ -405,6 +441,14 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
     pub fn disconnect(&mut self, i: usize) {
         self.nodes[i].online = false;
         self.queue_event(Event::Disconnected(NodeIndex(i as u16)));
+    }
+
+    /// Breaks a node's connection, which loses the frames that it has sent and the coordinator has not handled.
+    pub fn reset(&mut self, i: usize) {
+        let node = NodeIndex(i as u16);
+        self.nodes[i].online = false;
+        self.queue.retain(|event| !matches!(event, Event::Secagg(from, _) if *from == node));
+        self.queue_event(Event::SessionLost(node));
     }
 
     /// Queues an event.
@@ -515,7 +559,7 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
                         self.job.read_certified_state(&state, &certificate).unwrap();
                     (node.state, node.certificate) = (state, Some(certificate));
                 }
-                Effect::RequestState(n) => {
+                Effect::RequestState(n, _) => {
                     let (node, job) = (&self.nodes[usize::from(n.0)], self.job.hash().0);
                     let mut state = node.state.clone();
                     state.parameters[0] += f32::from(u8::from(node.alters_state));
@@ -527,7 +571,7 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
                     let held = HeldState { job, chunk, evaluation_sum: Vec::new() };
                     self.queue.push_back(Event::HeldState(n, held));
                 }
-                Effect::Start(n) => {
+                Effect::Start(n, _) => {
                     let first = self.job.first_state(self.start.clone()).unwrap();
                     self.nodes[usize::from(n.0)].state = first;
                     self.sent_start_model.push(n);
@@ -535,6 +579,13 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
                 Effect::Finished { complete, reason } => self.finished = Some((complete, reason)),
                 Effect::Note(text) => self.notes.push(text),
                 Effect::End { node, .. } => self.notified_of_end.push(node),
+                Effect::Resumed(n, continues) => {
+                    let node = &mut self.nodes[usize::from(n.0)];
+                    node.round = node.round.take().filter(|_| continues);
+                    let repeated = node.sent.iter().filter(|_| continues);
+                    self.queue
+                        .extend(repeated.map(|message| Event::Secagg(n, message.encode().into())));
+                }
                 Effect::Idle(..) => {}
                 Effect::Disconnect(n, _) => self.nodes[usize::from(n.0)].online = false,
             }
@@ -554,7 +605,22 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
         if !node.online || node.mute {
             return;
         }
+        if node.frames_until_reset.take_if(|frames| *frames == 0).is_some() {
+            return self.reset(n.0.into());
+        }
+        node.frames_until_reset = node.frames_until_reset.map(|frames| frames - 1);
+        node.sum_chunks += usize::from(matches!(message, ServerMessage::SumChunk(_)));
+        if let ServerMessage::RoundStart(start) = &message {
+            if node.round.as_ref().is_some_and(|round| round.ctx() == start.context) {
+                return;
+            }
+            node.sent.clear();
+        }
         let replies = node.answer(&self.job, message, &mut self.rng);
+        let is_small = |reply: &&NodeMessage| {
+            !matches!(reply, NodeMessage::MaskedChunk(_) | NodeMessage::MaskedDone(_))
+        };
+        node.sent.extend(replies.iter().filter(is_small).cloned());
         for reply in replies {
             match node.hold {
                 Some(hold) if hold(&reply) => node.held.push_back(reply),

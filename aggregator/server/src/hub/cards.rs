@@ -138,7 +138,8 @@ mod tests {
     /// A hub over a store in which `nih` is enrolled with a key.
     async fn hub(key: &Identity) -> (tempfile::TempDir, Hub) {
         let (dir, store) = store_with_agency(key).await;
-        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1, max_computing: None };
+        let timeouts =
+            Timeouts { gather: 1, step: 1, train: 1, resume: 1, rejoin: 1, max_computing: None };
         let identity = Arc::new(Identity::generate().unwrap());
         (dir, Hub::new(store, identity, timeouts, Capacity::default()))
     }

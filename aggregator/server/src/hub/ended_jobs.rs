@@ -5,18 +5,21 @@ use std::collections::{BTreeSet, HashMap};
 
 use tokio::sync::mpsc;
 use tributary_job::JobHash;
+use tributary_secagg::{Limits, MAX_ROSTER, ResultQc, ServerMessage};
 use tributary_store::{Job, JobState, Store, StoreError};
 use tributary_wire::Text;
-use tributary_wire::session::{Hello, JobEnd, JobOutcome, ToNode};
+use tributary_wire::session::{Hello, JobEnd, JobOutcome, Resume, Secagg, ToNode};
 
 use super::Hub;
 
 /// Why a job that the store does not know ends.
 const LOST_JOB: &str = "the aggregator has lost this job, because it was restored from a backup that is older than the job";
 
+const ENDED: &str = "this job has already ended at the aggregator";
+
 /// Builds the end-of-job frame for a node that missed the original.
 pub(super) fn job_end_frame(job: [u8; 32]) -> ToNode {
-    let text = Text::clipped("this job has already ended at the aggregator");
+    let text = Text::clipped(ENDED);
     ToNode::JobEnd(JobEnd { job, outcome: JobOutcome::Stopped, text, certificate: None })
 }
 
@@ -88,8 +91,10 @@ impl Hub {
                 continue;
             }
             match self.job_state_by_hash(&resume.job).await? {
-                Some(JobState::Done | JobState::Failed) => {
-                    _ = frames.try_send(job_end_frame(resume.job))
+                Some(state @ (JobState::Done | JobState::Failed)) => {
+                    let last = self.frames_of_last_round(resume, state).await?;
+                    let last = last.unwrap_or_else(|| vec![job_end_frame(resume.job)]);
+                    last.into_iter().for_each(|frame| _ = frames.try_send(frame));
                 }
                 Some(_) => {}
                 None if is_lost(&self.store, resume.identifier.as_ref()).await? => {
@@ -108,6 +113,32 @@ impl Hub {
             }
         }
         Ok(())
+    }
+
+    /// Returns the certificate and the end of an ended job, if the node's connection broke just before they arrived.
+    async fn frames_of_last_round(
+        &mut self,
+        resume: &Resume,
+        state: JobState,
+    ) -> Result<Option<Vec<ToNode>>, StoreError> {
+        let Some(attempt) = resume.attempt.filter(|attempt| attempt.awaits_certificate) else {
+            return Ok(None);
+        };
+        let Some(id) = self.started_jobs.find(&self.store, &resume.job).await? else {
+            return Ok(None);
+        };
+        let certificate = self.store.state_certificate(id).await?;
+        // The node verifies the certificate's signatures.
+        let decoded = certificate
+            .as_ref()
+            .and_then(|bytes| ResultQc::decode(bytes, &Limits::for_members(MAX_ROSTER)).ok());
+        Ok(decoded.filter(|decoded| decoded.context.0 == attempt.context).map(|decoded| {
+            let (job, text) = (resume.job, Text::clipped(ENDED));
+            let outcome =
+                if state == JobState::Done { JobOutcome::Completed } else { JobOutcome::Stopped };
+            let frame = Secagg { job, frame: ServerMessage::from(decoded).frame() };
+            vec![ToNode::Secagg(frame), ToNode::JobEnd(JobEnd { job, outcome, text, certificate })]
+        }))
     }
 
     /// Notifies a node of the end of jobs that still await approval at that node. A job that is not in the store does
@@ -160,7 +191,8 @@ mod tests {
             store.commit(id, &commit).await.unwrap();
         }
         let identity = Arc::new(Identity::generate().unwrap());
-        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1, max_computing: None };
+        let timeouts =
+            Timeouts { gather: 1, step: 1, train: 1, resume: 1, rejoin: 1, max_computing: None };
         let mut hub = Hub::new(store, identity, timeouts, Capacity::default());
         let hash = |id: &str| JobHash::from_canonical(format!("{{{id}}}").as_bytes()).0;
         for (waiting, ended) in [

@@ -52,6 +52,13 @@ pub enum FromSession {
         /// The frame.
         frame: FromNode,
     },
+    /// A node whose session has broken is still computing for a job, and will reconnect when it has finished.
+    Computing {
+        /// The agency, from its client certificate.
+        agency: String,
+        /// The job's hash.
+        job: [u8; 32],
+    },
     /// The session has ended.
     Closed {
         /// The session identifier.
@@ -93,6 +100,13 @@ impl Hub {
                 tracing::warn!(%agency, "agency disconnected");
                 self.close_session(&agency);
                 self.record_disconnect_cause(&agency).await;
+            }
+            FromSession::Computing { agency, job } => {
+                if let Some(job) =
+                    self.jobs.iter_mut().find(|running| running.view().hash == Some(job))
+                {
+                    job.send(Command::Computing(agency));
+                }
             }
             FromSession::Frame { .. } | FromSession::Closed { .. } => {}
         }
@@ -169,6 +183,10 @@ impl Hub {
             self.metrics.received(frame.frame.len());
         }
         match frame {
+            FromNode::Leaving => {
+                tracing::info!(%agency, "agency disconnected, because its node is stopping");
+                self.end_session(&agency, true);
+            }
             FromNode::Card(card) => self.handle_card(&agency, card).await,
             FromNode::Limits(json) => self.handle_limits(&agency, &json),
             FromNode::Ledger(ledger_head) => self.record_ledger_head(&agency, ledger_head),
@@ -204,9 +222,17 @@ impl Hub {
     /// Removes an agency's session and notifies the jobs that include the agency. The connection closes when the
     /// returned value is dropped.
     pub(super) fn close_session(&mut self, agency: &str) -> Option<Session> {
+        self.end_session(agency, false)
+    }
+
+    /// As [`Self::close_session`]. If the node `has_left`, no attempt waits for it to reconnect.
+    fn end_session(&mut self, agency: &str, has_left: bool) -> Option<Session> {
         let session = self.sessions.remove(agency)?;
         self.metrics.session_closed(agency);
-        self.send_to_agency_jobs(agency, || Command::Disconnected(agency.to_owned()));
+        self.send_to_agency_jobs(agency, || Command::Disconnected {
+            agency: agency.to_owned(),
+            has_left,
+        });
         let includes_agency =
             |spec: &tributary_job::JobSpec| spec.agencies.iter().any(|a| a == agency);
         for waiting in self.waiting.values_mut().filter(|job| includes_agency(job.gathering.spec()))

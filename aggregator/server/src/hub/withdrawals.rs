@@ -164,7 +164,8 @@ mod tests {
     async fn a_withdrawal_is_kept_once_if_its_agency_has_signed_it() {
         let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
         let (_dir, store) = store_with_agency(&key).await;
-        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1, max_computing: None };
+        let timeouts =
+            Timeouts { gather: 1, step: 1, train: 1, resume: 1, rejoin: 1, max_computing: None };
         let identity = Arc::new(Identity::generate().unwrap());
         let mut hub = Hub::new(store, identity, timeouts, Capacity::default());
         let reported = |dataset: &str, unix_seconds, key: &Identity| Withdrawal {

@@ -22,7 +22,7 @@ use tributary_transport::v1::enrolment_server::Enrolment;
 use tributary_transport::v1::membership_server::Membership;
 use tributary_transport::{
     CertificateAuthority, EnrolmentToken, Member, PeerCertificate, PeerIdentity, PeerInfo,
-    require_agency, require_member,
+    download, require_agency, require_member,
 };
 use tributary_wire::delivery::CollectRelease;
 use tributary_wire::enrolment::{Enrol, Enrolled};
@@ -191,13 +191,15 @@ impl Membership for MembershipService {
         request: Request<CollectReleaseRequest>,
     ) -> Result<Response<Chunks>, Status> {
         let agency = require_agency(&request)?;
-        let wants_tensors = request.get_ref().tensors;
+        let (wants_tensors, headers) = (request.get_ref().tensors, request.metadata().clone());
         let parsed = CollectRelease::try_from(request.into_inner())
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
-        if wants_tensors {
-            return Ok(Response::new(self.deliveries.deliver_tensors(&agency, &parsed.job).await?));
-        }
-        Ok(Response::new(self.deliveries.deliver(&agency, parsed).await?))
+        let chunks = if wants_tensors {
+            self.deliveries.deliver_tensors(&agency, &parsed.job).await?
+        } else {
+            self.deliveries.deliver(&agency, parsed).await?
+        };
+        Ok(download::reply(&headers, chunks).await?.map(|chunks| Box::pin(chunks) as Chunks))
     }
 
     async fn show_progress(

@@ -55,13 +55,19 @@ pub(crate) struct Link {
 /// A command from the hub to a job's task.
 pub(crate) enum Command {
     Connected(Box<Link>),
-    Disconnected(String),
+    /// An agency's session has ended. `has_left` is whether its node has said that it is stopping.
+    Disconnected {
+        agency: String,
+        has_left: bool,
+    },
     Frame {
         agency: String,
         frame: Box<FromNode>,
         /// The session's flow-control permit, held until the frame is handled.
         permit: Option<OwnedSemaphorePermit>,
     },
+    /// An agency whose session has broken is still computing.
+    Computing(String),
     /// An agency's dataset card has been added to the catalogue.
     Card {
         agency: String,

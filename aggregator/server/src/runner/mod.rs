@@ -131,13 +131,19 @@ impl Runner {
                 self.links.insert(agency.clone(), *link);
                 self.on_connected(&agency).await
             }
-            Command::Disconnected(agency) => {
+            Command::Disconnected { agency, has_left } => {
                 self.links.remove(&agency);
                 let Some(node) = self.index_of(&agency) else { return Ok(()) };
-                self.handle_event(Event::Disconnected(node)).await
+                let event =
+                    if has_left { Event::Disconnected(node) } else { Event::SessionLost(node) };
+                self.handle_event(event).await
             }
             Command::Frame { agency, frame, permit: _until_handled } => {
                 self.on_frame(&agency, *frame).await
+            }
+            Command::Computing(agency) => {
+                let Some(node) = self.index_of(&agency) else { return Ok(()) };
+                self.handle_event(Event::Computing(node)).await
             }
             Command::Card { agency, card } => {
                 self.sources.add_card(&agency, &card);
@@ -148,6 +154,7 @@ impl Runner {
                     self.check_cancelled().await?;
                 }
                 self.review_hold().await?;
+                self.coordinator.set_capacity(scratch::capacity(&self.context));
                 self.handle_event(Event::Tick).await?;
                 self.store_progress().await
             }

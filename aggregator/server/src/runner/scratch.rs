@@ -3,9 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
+use tributary_coordinator::Capacity;
+use tributary_daemon::data_dir::disk;
 use tributary_files::ScratchFolder;
 use tributary_secagg::{Blob, Scratch};
 use tributary_store::{PiecewiseValue, Store};
+
+use super::messages::Context;
 
 /// Values below this size in bytes stay in memory, which costs a job about eight times this size by default. Writing
 /// every upload to a scratch file, with its checksum, takes longer than adding it to the sum.
@@ -20,6 +24,13 @@ pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
              space, or check the disk"
         );
     }))
+}
+
+/// Returns a job's capacity with the scratch space that its uploads may take now. That is an eighth of the free disk, because
+/// stalled uploads may triple it, and the database and other jobs share the disk.
+pub(super) fn capacity(context: &Context) -> Capacity {
+    let free = disk::free_bytes(context.writer.store.folder()).unwrap_or(0);
+    Capacity { scratch_bytes: context.capacity.scratch_bytes.min(free / 8), ..context.capacity }
 }
 
 /// Creates a job's scratch storage in `folder`.

@@ -44,7 +44,7 @@ pub(super) async fn create_runner(
             return Ok(None);
         }
     };
-    coordinator.set_capacity(context.capacity);
+    coordinator.set_capacity(super::scratch::capacity(&context));
     bridge.set_requester(requesters::job_requester(&context.writer.store, &id).await?);
     let job = coordinator.job();
     bridge.set_has_all_holders(standing::has_all_holders(&context.writer.store, job.spec()).await?);

@@ -2,8 +2,14 @@
 
 use super::*;
 
-const TIMEOUTS: Timeouts =
-    Timeouts { gather: 1000, step: 1000, train: 1000, rejoin: 1000, max_computing: None };
+const TIMEOUTS: Timeouts = Timeouts {
+    gather: 1000,
+    step: 1000,
+    train: 1000,
+    resume: 1000,
+    rejoin: 1000,
+    max_computing: None,
+};
 
 /// A simulated job whose attempts all take the same time. A query has a single attempt.
 #[derive(Debug, Default)]

@@ -44,6 +44,15 @@ impl DiskCause {
     }
 }
 
+/// Returns the space in bytes that this process may still use on the disk of `folder`, without [`RESERVED_BYTES`].
+///
+/// # Errors
+/// If the folder cannot be inspected.
+pub fn free_bytes(folder: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(folder)?;
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(RESERVED_BYTES))
+}
+
 /// Writes a test file to `folder`, and returns the disk problem that prevented it, if any.
 pub fn find_write_problem(folder: &Path) -> Option<DiskProblem> {
     let probe = folder.join(format!(".room-{}", std::process::id()));

@@ -138,6 +138,7 @@ pub(super) fn derive(p: &ReleaseParameters) -> Result<Release, DpError> {
         tau: discrete_sum_tau(sigma_local, honest_survivors),
         noise_tail,
         lane_bits: lane_bits(p.cohort, clamp, noise_tail),
+        step: None,
     })
 }
 

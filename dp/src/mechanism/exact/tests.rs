@@ -23,6 +23,7 @@ fn parameters() -> ReleaseParameters {
         noise: Default::default(),
         count_noise: None,
         compact: None,
+        rounding: None,
         exact: true,
         apart: false,
         fallback_survivors: None,

@@ -4,7 +4,7 @@
 //!
 //! In the formulas, C is the clip norm, d the dimension, n the cohort size, z the noise multiplier, S a node's sum, and
 //! r the ratio of the adaptive clipping count's sensitivity to the gradient's. A lane is one element of the securely
-//! aggregated vector, and the clamp bounds a node's quantised coordinates. Wide encoding is the default quantisation. A
+//! aggregated vector, and the clamp bounds a node's quantised coordinates. Wide encoding sends each noisy integer whole. A
 //! value is in real units before it is multiplied by the scale s, and in integer units afterwards. Any other "unit" is
 //! a privacy unit. `room` is the magnitude, in real units, that a node's coordinate must be able to reach without being
 //! clamped.
@@ -12,14 +12,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::bits::lane_bits;
-use super::compact::{BETA, rounded_distance, sample_size_bound};
+use super::compact::sample_size_bound;
 use super::parameters::ReleaseParameters;
+use super::stored_compact::{BETA, rounded_distance};
 use super::tau::discrete_sum_tau;
 use super::{LANE_LIMIT, MIN_CLAMP, RESOLUTION, compare, exact};
 use crate::accountant::{RdpCurve, SampledNoise, discrete_correction, subsampled_gaussian};
 use crate::error::DpError;
 use crate::noise::DiscreteGaussian;
-use crate::rotation::Rotation;
+use crate::rotation::{ROTATION_ERROR, Rotation};
 
 /// Minimum sigma of a node's noise share. From this value upwards, a sum of discrete Gaussians is practically a single
 /// discrete Gaussian.
@@ -44,7 +45,7 @@ pub struct Release {
     /// The parameters from which the release is derived.
     pub parameters: ReleaseParameters,
     /// The quantisation scale, in integer units per real unit. With clip norm C and dimension d it is
-    /// `s = 100 sqrt(d) / C`, or less if [`room`](ReleaseParameters::room) requires it. In compact encoding it is
+    /// `s = 100 sqrt(d) / C`, or less if [`room`](ReleaseParameters::room) requires it. With `compact` it is
     /// `resolution sqrt(d) / C`, and in exact encoding the number of steps of the [`Grid`](super::Grid).
     pub scale: f64,
     /// The scale `s_b = 2 r s C` of the count in the last coordinate, to which a privacy unit adds 1/2 if it is within
@@ -52,7 +53,8 @@ pub struct Release {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_scale: Option<f64>,
     /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with adaptive clipping it is `M + sqrt(d)`,
-    /// where `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding it is the smaller of `M + sqrt(d)` (with
+    /// where `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. With `rounding`, M is larger by a millionth. With `compact` D
+    /// is the smaller of `M + sqrt(d)` (with
     /// `s_b = 0` without adaptive clipping) and `sqrt(M'^2 + d/4 + sqrt(2 ln 10^15) (M' + sqrt(d)/2))`,
     /// `M' = M + sqrt(d) 2^-16`, which holds except with probability 10^-15 per release. In exact encoding `D = s C`.
     /// Here eta is the relative floating-point error of a node's sum.
@@ -64,15 +66,19 @@ pub struct Release {
     pub honest_survivors: u16,
     /// Bound L on the magnitude of each coordinate of a node's sum before noise, in integer units.
     pub clamp: i64,
-    /// Per-coordinate bound on the log-ratio of the probabilities under a sum of h noise shares and under a single
-    /// discrete Gaussian.
+    /// [`Self::tau_with`] for h noise shares.
     pub tau: f64,
     /// Bound of the sum's noise in every coordinate, exceeded with probability at most 1e-6 per
     /// release, when all n nodes survive. In integer units.
     pub noise_tail: f64,
     /// Bits b of a lane of secure aggregation: the smallest in 8..=32 with `n L + noise_tail < 2^(b-1)`, so that the
-    /// sum is recovered exactly from its value modulo 2^b unless the noise exceeds `noise_tail`.
+    /// sum is recovered exactly from its value modulo 2^b unless the noise exceeds `noise_tail`. In compact encoding, both
+    /// terms are counted in steps.
     pub lane_bits: u8,
+    /// In compact encoding, the odd number K of integer units in a step, with `K <= sigma_local / 3`. The caller applies a
+    /// [`Rotation`] before the clamp, and [`Self::round_to_steps`] after the noise. Absent in other encodings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step: Option<i64>,
 }
 
 impl Release {
@@ -87,7 +93,7 @@ impl Release {
     /// only if the contributions of `L / (s C)` privacy units point along one coordinate. A clamp below both would
     /// trade accuracy for bandwidth, by an amount that depends on the data, and is not used. Lanes are therefore narrow
     /// where `max_units_per_node` is the most privacy units that a node really has, and 32 bits wide where it is far
-    /// larger than that. In compact encoding the most that a batch can reach is taken to be
+    /// larger than that. With `compact` the most that a batch can reach is taken to be
     /// `kappa s C (1 + eta) m / sqrt(block)`, where `block` is the rotation's block size and m bounds the size of a
     /// Poisson sample. This bounds a coordinate of the rotated sum except with probability 1e-6. If each coordinate
     /// belongs to a single node, L replaces `n L`.
@@ -106,7 +112,7 @@ impl Release {
         }
         let resolution = parameters.compact.map_or(RESOLUTION, |c| c.resolution);
         let default_release = Self::derive_at_resolution(resolution, parameters)?;
-        match parameters.room {
+        let release = match parameters.room {
             Some(room) if !default_release.has_room_for(room) => {
                 // At a coarser scale, the noise is no larger in integer units than at the default scale, so the default
                 // release's clamp still fits into a lane. Two integer units are reserved for rounding.
@@ -114,15 +120,20 @@ impl Release {
                 Self::derive_at_resolution(
                     resolution * (default_release.clamp as f64 - 2.0) / required_clamp,
                     parameters,
-                )
+                )?
             }
-            _ => Ok(default_release),
-        }
+            _ => default_release,
+        };
+        Ok(match parameters.rounding {
+            Some(rounding) => release.with_rounding(rounding),
+            None => release,
+        })
     }
 
     /// Whether a node's coordinate can reach this value, in real units, without being clamped.
     pub fn has_room_for(&self, coordinate: f64) -> bool {
-        self.clamp as f64 >= self.scale * coordinate
+        let spread = self.step.map_or(1.0, |_| self.rotated_share());
+        self.clamp as f64 >= self.scale * coordinate * spread
     }
 
     /// Derives a release with the scale `s = resolution sqrt(d) / C`, so that the root-mean-square coordinate of a
@@ -146,6 +157,8 @@ impl Release {
         let combined_norm = (max_unit_norm * max_unit_norm + count_sensitivity * count_sensitivity)
             .sqrt()
             * (1.0 + SLACK);
+        // The rotation mixes the count with the other coordinates, so its error is relative to their combined norm.
+        let combined_norm = combined_norm * p.rounding.map_or(1.0, |_| 1.0 + ROTATION_ERROR);
         let worst_case = (combined_norm + rounding) * (1.0 + SLACK);
         let sensitivity = match p.compact {
             // Floating-point error in the product `scale * S` changes the input of stochastic rounding, so add it to
@@ -180,10 +193,11 @@ impl Release {
             tau: discrete_sum_tau(sigma_local, honest_survivors),
             noise_tail,
             lane_bits: lane_bits(contributors, clamp, noise_tail),
+            step: None,
         })
     }
 
-    /// Returns the probability that the sensitivity bound fails in one release, which is 0 in wide encoding.
+    /// Returns the probability that the sensitivity bound fails in one release, which is 0 without `compact`.
     pub fn rounding_failure(&self) -> f64 {
         self.parameters.compact.map_or(0.0, |_| BETA)
     }
@@ -203,7 +217,7 @@ impl Release {
     /// If `honest` is 0.
     pub fn rdp_with_honest(&self, honest: u16) -> Result<RdpCurve, DpError> {
         let z = self.noise_multiplier_with(honest)?;
-        let tau = discrete_sum_tau(self.sigma_local, honest);
+        let tau = self.tau_with(honest);
         let gaussian = subsampled_gaussian(self.parameters.sampling_rate, z)?;
         Ok(&gaussian + &discrete_correction(tau, self.parameters.dimension))
     }
@@ -237,9 +251,9 @@ impl Release {
     /// normalising sum of these probabilities is constant in x up to a factor in `1 +- e`,
     /// `e = 2 sum_n exp(-2 pi^2 n^2 r)` (Poisson summation), so y is the discrete Gaussian of variance v around the
     /// same integer up to `(1+e)/(1-e)` in every probability (Peikert, "An efficient and parallel Gaussian sampler for
-    /// lattices", 2010, theorem 3.1). With r = 4 that is 1 + 1e-33. Together with [`discrete_sum_tau`] for the shares,
-    /// whose sigma is at least 3, the probability of a vector of 2^40 coordinates has a relative error below 1e-20,
-    /// which the rounding margin of the privacy costs (`Price`) covers.
+    /// lattices", 2010, theorem 3.1). With r = 4 that is 1 + 1e-33. Together with [`Self::tau_with`] for the shares,
+    /// whose sigma is at least 3 integer units and at least 3 steps, the probability of a vector of 2^40 coordinates has a
+    /// relative error below 1e-20, which the rounding margin of the privacy costs (`Price`) covers.
     ///
     /// # Errors
     /// If `honest` is 0, or the fields were changed to invalid values.
@@ -274,6 +288,8 @@ struct Stated {
     tau: f64,
     noise_tail: f64,
     lane_bits: u8,
+    #[serde(default)]
+    step: Option<i64>,
 }
 
 impl TryFrom<Stated> for Release {
@@ -292,6 +308,7 @@ impl TryFrom<Stated> for Release {
             ("tau", s.tau, derived.tau),
             ("noise_tail", s.noise_tail, derived.noise_tail),
             ("lane_bits", f64::from(s.lane_bits), f64::from(derived.lane_bits)),
+            ("step", s.step.unwrap_or(0) as f64, derived.step.unwrap_or(0) as f64),
         ])?;
         Ok(derived)
     }

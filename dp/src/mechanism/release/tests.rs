@@ -24,6 +24,7 @@ pub(crate) fn parameters() -> ReleaseParameters {
         noise: Default::default(),
         count_noise: None,
         compact: None,
+        rounding: None,
         exact: false,
         apart: false,
         fallback_survivors: None,
@@ -282,36 +283,6 @@ fn compact_encoding_trades_bytes_for_noise() {
         let compact = Some(Compact { resolution });
         assert!(Release::derive(&ReleaseParameters { compact, ..wide.clone() }).is_err());
     }
-}
-
-/// Checks the claim in `docs/reference/training/jobs.md` that for large tables, compact encoding saves almost no bits and adds
-/// noise.
-#[test]
-fn compact_encoding_does_not_benefit_large_tables() {
-    let derive = |units: u64| {
-        let p = ReleaseParameters {
-            dimension: 1_000_000,
-            cohort: 10,
-            min_survivors: 9,
-            colluders: 1,
-            max_units_per_node: units,
-            float_error: 2.5e-4,
-            compact: Some(Compact { resolution: 4.0 }),
-            ..parameters()
-        };
-        Release::derive(&p).unwrap()
-    };
-    let noise = |r: &Release| r.sensitivity / r.scale;
-    let (noise_at_one_million, large) =
-        (noise(&derive(1 << 20)), [10, 20, 50].map(|millions| derive(millions * 1_000_000)));
-    assert_eq!(large.each_ref().map(|r| r.lane_bits), [29, 30, 32]);
-    let [ten, twenty, fifty] =
-        large.each_ref().map(|r| (100.0 * (noise(r) / noise_at_one_million - 1.0)).round());
-    let sentence = format!(
-        "{ten} % more noise at 10 million, {twenty} % at 20 million and {fifty} % at 50 million"
-    );
-    let guide = include_str!("../../../../docs/reference/training/jobs.md");
-    assert!(guide.contains(&sentence), "{sentence}");
 }
 
 /// After rotation and rounding, neighbouring sums differ by at most the sensitivity and are never clamped, even if they

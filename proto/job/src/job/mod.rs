@@ -11,14 +11,17 @@ mod runnable;
 mod spooled;
 pub(crate) mod start;
 mod states;
+mod sum_reader;
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_dp::Wording;
-use tributary_secagg::{Digest, Lanes, MAX_ROSTER, Roster, Thresholds, VerifyingKey};
+use tributary_secagg::{CHUNK_LANES, Digest, Lanes, MAX_ROSTER, Roster, Thresholds, VerifyingKey};
 
+use self::sum_reader::SumReader;
 use crate::family::layout::personal::Personal;
 use crate::manifest::{JobHash, Manifest};
 use crate::model::state::ModelState;
@@ -213,7 +216,7 @@ impl Job {
     }
 
     /// Computes the next state from a round's sum, given as a vector of signed integers with the planned number of
-    /// coordinates.
+    /// coordinates. They are as the nodes sent them: in compact encoding, they are rotated and count steps.
     ///
     /// # Errors
     /// If the job is over or the length is wrong.
@@ -223,7 +226,7 @@ impl Job {
         sum: &[i64],
         summands: impl Into<Summands>,
     ) -> Result<ModelState, PlanError> {
-        self.apply_sum(state, sum, summands.into(), None)
+        self.apply_sum(state, &self.restore_sum(state, sum), summands.into(), None)
     }
 
     /// Like [`Job::apply`], for a simulation whose strategy replaces the server's optimiser. If the round takes an optimiser
@@ -239,7 +242,8 @@ impl Job {
         summands: Summands,
     ) -> Result<(ModelState, Option<Vec<f32>>), PlanError> {
         let gradient = Cell::new(None);
-        let next = self.apply_sum(state, sum, summands, Some(&gradient))?;
+        let next =
+            self.apply_sum(state, &self.restore_sum(state, sum), summands, Some(&gradient))?;
         Ok((next, gradient.into_inner()))
     }
 
@@ -257,25 +261,41 @@ impl Job {
         let (plan, Summands { kind, survivors, .. }) = (&self.plan, summands);
         let operation = &self.next_operation(state, sum.len())?.for_attempt(kind, survivors);
         let trains = operation.operation.is_training() && kind != AttemptKind::Empty;
+        let decode = |index: usize| {
+            let first = index * CHUNK_LANES;
+            operation.decode_range(&sum, first..sum.len().min(first + CHUNK_LANES))
+        };
+        let reader = SumReader::new(operation, state.completed, &decode);
         if !(trains && training::is_optimiser_step(plan, state)) {
-            let integers = operation.from_lanes(&sum);
+            let integers = reader.into_values();
             // Free the lanes before the state is copied.
             drop(sum);
             return self.apply_sum(state, &integers, summands, None);
         }
-        // The counts of units and for adaptive clipping are the sum's last coordinates.
-        let last = operation
-            .decode_range(&sum, sum.len().saturating_sub(operation.counts_at_end())..sum.len());
-        let round = self.round(operation, state, &last, summands);
-        let (integers, mut next) = (operation.decode_lazily(&sum), state.clone());
-        let unrotated = training::unrotate(&round, integers.clone());
-        if recount::admit(&round, unrotated.as_deref(), &mut next) {
-            training::step(&round, 0, integers, unrotated.as_deref(), &mut next);
+        let round = self.round(operation, state, reader.counts(), summands);
+        let mut next = state.clone();
+        if recount::admit(&round, None, &mut next) {
+            training::step(&round, 0, reader.chunks().flatten(), None, &mut next);
             training::adapt_clip(&round, &mut next);
         }
         Ok(next)
     }
 
+    /// Returns the next round's sum in the model's own coordinates, which differ from the lanes' in compact encoding.
+    fn restore_sum<'a>(&self, state: &ModelState, sum: &'a [i64]) -> Cow<'a, [i64]> {
+        match self.plan.next(state) {
+            Some(operation)
+                if operation.step().is_some() && operation.value_count() == sum.len() =>
+            {
+                let decode =
+                    |index| sum.chunks(CHUNK_LANES).nth(index).unwrap_or_default().to_vec();
+                SumReader::new(operation, state.completed, &decode).into_values().into()
+            }
+            _ => sum.into(),
+        }
+    }
+
+    /// Applies a sum that is in the model's own coordinates.
     fn apply_sum(
         &self,
         state: &ModelState,

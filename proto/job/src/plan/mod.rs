@@ -19,6 +19,7 @@ mod sample_bound;
 pub(crate) mod slot;
 mod split;
 mod time;
+pub mod traffic;
 mod workload;
 
 use serde_json::json;

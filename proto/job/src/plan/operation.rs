@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 use tributary_dp::{Mechanism, Release, Rotation, Unit};
-use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes};
+use tributary_secagg::{LaneBits, Lanes};
 
 use crate::evaluation::{Pairing, ScoredModels};
 use crate::family::layout::personal::Personal;
@@ -105,10 +105,29 @@ impl OperationPlan {
         self.mechanism.release()
     }
 
-    /// Returns the plan without noise, for audits and tests that inspect the noiseless contribution.
+    /// Returns the plan without noise, for audits and tests that inspect the noiseless contribution. Its values are
+    /// not rounded to the steps of compact encoding.
     #[must_use]
     pub fn without_noise(&self) -> Self {
-        Self { mechanism: Mechanism::Plain(self.mechanism.encoding()), ..self.clone() }
+        Self { mechanism: Mechanism::Plain(self.mechanism.unrounded().encoding()), ..self.clone() }
+    }
+
+    /// In compact encoding, returns the number of integer units that a 1 in a lane stands for.
+    #[must_use]
+    pub fn step(&self) -> Option<i64> {
+        self.release()?.step
+    }
+
+    /// Rounds a node's noisy values to the steps of compact encoding. Other encodings leave them unchanged.
+    pub fn round_to_steps(&self, values: &mut [i64]) {
+        if let Some(release) = self.release() {
+            release.round_to_steps(values);
+        }
+    }
+
+    /// Whether this is a stored job's plan with the compact encoding that rounded before the noise.
+    pub(crate) fn has_stored_compact(&self) -> bool {
+        self.release().is_some_and(|release| release.parameters.compact.is_some())
     }
 
     /// Returns the Poisson sampling rate of privacy units.
@@ -194,7 +213,7 @@ impl OperationPlan {
     /// Returns the noise standard deviation per coordinate of a sum over `survivors` agencies, in real units.
     #[must_use]
     pub fn noise_in_units(&self, survivors: usize) -> f64 {
-        let noise = self.release().map_or(0.0, |r| r.sigma_local);
+        let noise = self.release().map_or(0.0, Release::share_deviation);
         noise * (survivors as f64).sqrt() / self.scale()
     }
 
@@ -209,14 +228,13 @@ impl OperationPlan {
         Noise::InSums((noise * noise + rounding * rounding).sqrt())
     }
 
-    /// Returns the random rotation of a round (counted from 0). Compact encoding rotates each vector before rounding
-    /// and inverts the rotation on the sum. With adaptive clipping, the last coordinate counts unclipped privacy units
-    /// and is not rotated.
+    /// Returns the random rotation of a round (counted from 0). Compact encoding rotates each vector before the
+    /// clamp, and inverts the rotation on the sum.
     #[must_use]
     pub fn rotation(&self, round: u32) -> Option<Rotation> {
         let key = self.rotation_key?;
-        let rotated_len =
-            (self.vector_len as usize).saturating_sub(self.count_scale().map_or(0, |_| 1));
+        let has_unrotated_count = self.has_stored_compact() && self.count_scale().is_some();
+        let rotated_len = (self.vector_len as usize).saturating_sub(has_unrotated_count.into());
         let seed = tributary_secagg::hash("tributary/rotation/v1", &[&key, &round.to_le_bytes()]);
         Some(Rotation::new(rotated_len, seed.0))
     }
@@ -251,12 +269,6 @@ impl OperationPlan {
     #[must_use]
     pub fn from_lanes(&self, sum: &Lanes) -> Vec<i64> {
         self.decode_range(sum, 0..sum.len())
-    }
-
-    /// Returns the values of [`Self::from_lanes`], decoding one chunk at a time.
-    pub(crate) fn decode_lazily(&self, sum: &Lanes) -> impl Iterator<Item = i64> + Clone {
-        let chunk = move |first| self.decode_range(sum, first..sum.len().min(first + CHUNK_LANES));
-        (0..sum.len()).step_by(CHUNK_LANES).flat_map(chunk)
     }
 
     /// Decodes the lanes in `range`, which must lie within the sum and must not split a value.

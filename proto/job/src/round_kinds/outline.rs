@@ -95,6 +95,7 @@ impl PlanInputs<'_> {
             noise: self.spec.privacy.mode.noise(),
             count_noise: None,
             compact: None,
+            rounding: None,
             exact: false,
             apart: false,
             fallback_survivors: None,

@@ -1,6 +1,6 @@
 //! The training operation: a sum of clipped gradients or of local model updates.
 
-use tributary_dp::{ReleaseParameters, Unit, sample_size_bound};
+use tributary_dp::{ReleaseParameters, Rounding, Unit, sample_size_bound};
 
 use super::outline::{PlanInputs, PlanResult};
 use super::{OperationKind, Round, StateAccess, recount};
@@ -14,6 +14,10 @@ use crate::plan::recount::RecountPlan;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::training::scaffold::local_step_count;
 
+/// The shortest vector that gets compact encoding by default. A shorter one has under 16 KiB, so compact encoding would add half
+/// a percent of noise to save a few milliseconds.
+const MIN_COMPACT_LEN: usize = 4096;
+
 pub(super) struct Training;
 
 impl OperationKind for Training {
@@ -22,7 +26,8 @@ impl OperationKind for Training {
     }
 
     fn state_access(&self, plan: &Plan) -> StateAccess {
-        if plan.forest_grower.is_some() || plan.has_measurements() {
+        if plan.forest_grower.is_some() || plan.has_measurements() || plan.main.has_stored_compact()
+        {
             StateAccess::Whole
         } else {
             StateAccess::Coordinates
@@ -31,7 +36,7 @@ impl OperationKind for Training {
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let Round { plan, spec, operation, state, sum, survivors, .. } = *round;
-        let unrotated = unrotate(round, sum.iter().copied());
+        let unrotated = unrotate_stored(round);
         if !recount::admit(round, unrotated.as_deref(), next) {
             return;
         }
@@ -104,6 +109,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let base_parameters =
         job.wide_parameters(dimension, norm, privacy.noise_multiplier.unwrap_or(1.0));
     let base_parameters = job.adapt_to_cohort(base_parameters);
+    let stored_compact = privacy.compact.filter(|_| !job.version.rounds_after_noise());
     let mut parameters = ReleaseParameters {
         sampling_rate: privacy.sampling_rate,
         // Adaptive clipping adds a noisy count to the sum. The default standard deviation of that count's noise is a
@@ -112,7 +118,8 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
             let least = rule.fixed_multiple.map_or(0.0, |_| clip_search::min_count_noise(job.spec));
             rule.count_noise.unwrap_or(least.max(job.batch / 20.0))
         }),
-        compact: privacy.compact,
+        compact: stored_compact,
+        rounding: rounding(job, dimension),
         // `room` is the magnitude that one coordinate must hold without clamping. In a round that calibrates the
         // model's predictions or centres its inputs, every sampled record may add the clip norm to the same coordinate.
         room: (training.calibration_rounds > 0 || has_tail_rounds || centring.is_some()).then(
@@ -121,9 +128,9 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
                 privacy.clip_norm * sample_size_bound(privacy.sampling_rate * records).min(records)
             },
         ),
-        // The integer width of compact encoding depends on the sample size, which is derived from the largest record
+        // The integer width of the stored compact encoding depends on the sample size, which is derived from the largest record
         // count that any agency has declared.
-        max_units_per_node: match (privacy.compact, job.spec.unit()) {
+        max_units_per_node: match (stored_compact, job.spec.unit()) {
             (Some(_), Unit::Record | Unit::Person) => job.max_records,
             _ => base_parameters.max_units_per_node,
         },
@@ -139,6 +146,8 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
             job.calibrate_noise(Operation::Training, &parameters, attempts)?;
     }
     let scaffold_settings = training.local.filter(|local| local.scaffold);
+    let planned = job.plan(Operation::Training, &parameters, attempts)?;
+    let is_rotated = planned.step().is_some() || stored_compact.is_some();
     Ok(OperationPlan {
         holdout: job.spec.evaluation.map_or(0.0, |e| e.holdout),
         local: training.local,
@@ -151,8 +160,22 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
             .adaptive_clip
             .is_some_and(|rule| rule.fixed_multiple.is_some() && rule.quantile == 0.5),
         counts_only_clipped: privacy.widens_clip_norm(),
-        rotation_key: privacy.compact.map(|_| job.rotation_key),
-        ..job.plan(Operation::Training, &parameters, attempts)?
+        rotation_key: is_rotated.then_some(job.rotation_key),
+        ..planned
+    })
+}
+
+/// Returns the inputs of compact encoding, or `None` if vectors of `dimension` values keep wide encoding.
+fn rounding(job: &PlanInputs<'_>, dimension: usize) -> Option<Rounding> {
+    let privacy = &job.spec.privacy;
+    let is_wanted = privacy.compact.is_some() || dimension >= MIN_COMPACT_LEN;
+    if !is_wanted || !job.version.rounds_after_noise() || job.forest_grower.is_some() {
+        return None;
+    }
+    let rounding = Rounding::new(privacy.compact, privacy.sampling_rate, job.max_records);
+    Some(match job.spec.unit() {
+        Unit::Record | Unit::Person => rounding,
+        Unit::Silo => Rounding { max_batch: 1, ..rounding },
     })
 }
 
@@ -171,15 +194,15 @@ pub(crate) fn is_optimiser_step(plan: &Plan, state: &ModelState) -> bool {
     let training_round = plan.schedule.training_rounds_in(state.completed);
     plan.forest_grower.is_none()
         && plan.main.centring.is_none()
+        && !plan.main.has_stored_compact()
         && plan.measurement(training_round, state).is_none()
 }
 
-/// Inverts the rotation of compact encoding, if any. This needs the whole sum and cannot be chunked.
-pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Option<Vec<f64>> {
-    let rotation = round.operation.rotation(round.state.completed)?;
-    let mut unrotated = Vec::with_capacity(round.operation.vector_len as usize);
-    unrotated.extend(sum.map(|v| v as f64));
-    rotation.inverse(&mut unrotated);
+/// Inverts the rotation of a stored job's compact encoding, whose sums are applied without rounding them again.
+fn unrotate_stored(round: &Round<'_>) -> Option<Vec<f64>> {
+    let operation = Some(round.operation).filter(|operation| operation.has_stored_compact())?;
+    let mut unrotated: Vec<f64> = round.sum.iter().map(|v| *v as f64).collect();
+    operation.rotation(round.state.completed)?.inverse(&mut unrotated);
     Some(unrotated)
 }
 

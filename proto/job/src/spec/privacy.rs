@@ -132,8 +132,9 @@ pub struct PrivacySpec {
     /// clips a gradient. That is the default of a custom network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adaptive_clip: Option<AdaptiveClip>,
-    /// Compact encoding (`compact = { resolution = 4 }`), which sends fewer bits per parameter at the cost of slightly
-    /// more noise. `tributary privacy --nodes N --dim D` compares it with the default wide encoding.
+    /// Compact encoding sends about 10 bits per parameter instead of 32, for half a percent more noise. Private training of
+    /// 4,096 parameters or more has it by default, except with trees. This setting (`compact = { resolution = 4 }`) gives it to
+    /// a smaller model too, or makes it more precise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compact: Option<Compact>,
     /// Whether a large `epsilon` (above 25 at a delta of 1e-6) gets the least noise that meets it. Otherwise the job gets up to

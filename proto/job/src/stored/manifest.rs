@@ -12,6 +12,11 @@ impl Manifest {
         let (family, section) = (spec.model.family(), &spec.secure_aggregation);
         let has_newer_trees = family.forest().is_some_and(|trees| trees.method != Method::Random);
         let sets_attempts = section.reserve_spare_attempts || section.always_allow_dropouts;
+        let training = &spec.training;
+        let measures = training.calibration_rounds
+            + training.tail_round_count()
+            + training.centring_rounds.unwrap_or(0)
+            > 0;
         let kinds = [
             (spec.is_query(), 5, "query", "queries"),
             (spec.study.is_some(), 6, "study", "studies"),
@@ -21,6 +26,12 @@ impl Manifest {
             (has_newer_trees, 13, "model.method", "greedy or centred trees"),
             (sets_attempts, 13, "secure_aggregation", "a choice of how attempts are charged"),
             (spec.continuation.is_some(), 16, "continuation", "completing another job's plan"),
+            (
+                measures && spec.privacy.compact.is_some(),
+                19,
+                "privacy.compact",
+                "it with calibration, tail or centring rounds",
+            ),
         ];
         for (is_used, since, field, name) in kinds {
             if is_used && number < since {

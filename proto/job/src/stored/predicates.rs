@@ -18,6 +18,19 @@ impl Version {
         self.number() >= 19
     }
 
+    /// Whether compact encoding rounds after the noise, and is the default of long vectors. Before, `privacy.compact` selected
+    /// an encoding that rounded before the noise.
+    #[must_use]
+    pub fn rounds_after_noise(self) -> bool {
+        self.number() >= 19
+    }
+
+    /// Whether a model card lists the rounds that agencies have missed.
+    #[must_use]
+    pub fn states_missed_rounds(self) -> bool {
+        self.number() >= 19
+    }
+
     /// Whether a training job is held for misread rows, so that its row account needs stronger evidence for an entry.
     #[must_use]
     pub fn withholds_results(self) -> bool {

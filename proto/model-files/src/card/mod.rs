@@ -47,7 +47,9 @@ pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use figure::Figure;
 pub use metrics::Quality;
-pub use participation::{describe_weight_share, mean_weight_share, missing_targets_warning};
+pub use participation::{
+    MissedRounds, describe_weight_share, mean_weight_share, missing_targets_warning,
+};
 pub use second_model::{BaseFigure, SecondModel};
 pub use stages::Stages;
 pub use tasks::{TaskFigures, Tasks};
@@ -242,6 +244,9 @@ pub struct Silos {
     /// See [`mean_weight_share`]; absent before manifest version 17.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mean_weight_share: Option<f64>,
+    /// The agencies whose vectors are missing from rounds; absent before manifest version 19.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed_rounds: Vec<MissedRounds>,
 }
 
 /// Restrictions that a model inherits from its datasets. No agency is named here; see [`Silos::named`].
@@ -373,6 +378,7 @@ impl ModelCard {
                 named: if author.name_agencies { named.collect() } else { Vec::new() },
                 min_survivors: plan.thresholds.u_min,
                 mean_weight_share: None,
+                missed_rounds: Vec::new(),
             },
             row_note: row_account.as_ref().and(job.row_account_note()).map(str::to_owned),
             row_account,

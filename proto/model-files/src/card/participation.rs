@@ -3,6 +3,9 @@
 //! Both follow from the manifest and the survivors in the job log, and must not depend on any sum. Verification compares
 //! stored cards with this text, so its wording is frozen.
 
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
 use tributary_job::spec::printable;
 use tributary_job::{Job, Manifest, Version};
 
@@ -10,6 +13,9 @@ use super::ModelCard;
 
 /// A target causes a warning if less than this share of the weight of the agencies that offer it took part.
 const MIN_TARGET_SHARE: f64 = 0.5;
+
+/// The most agencies with missed rounds that a card's text lists.
+const MAX_LISTED: usize = 10;
 
 /// Returns the mean share of the job's weight in the sums of `rounds` certified rounds, from 0 to 1, or `None` without a round.
 /// `rounds_with` gives the number of those sums that include an agency.
@@ -27,6 +33,28 @@ pub fn mean_weight_share(
     }
     // Rounding down keeps 1 for a job from which nobody was ever missing.
     (rounds > 0).then(|| (1000.0 * present / total).floor() / 1000.0)
+}
+
+/// An agency whose vector is missing from rounds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MissedRounds {
+    /// The agency's name, if the card names its agencies.
+    pub agency: Option<String>,
+    /// The number of those rounds.
+    pub rounds: usize,
+}
+
+/// Lists the agencies that have missed rounds, if there are any.
+pub(super) fn describe_missed_rounds(missed: &[MissedRounds]) -> Option<String> {
+    let describe = |entry: &MissedRounds| {
+        format!("{} by {}", entry.rounds, entry.agency.as_deref().unwrap_or("one agency"))
+    };
+    let mut list: Vec<_> = missed.iter().take(MAX_LISTED).map(describe).collect();
+    if missed.len() > MAX_LISTED {
+        list.push(format!("and no more by any of {} others", missed.len() - MAX_LISTED));
+    }
+    (!list.is_empty()).then(|| format!("Missed rounds: {}.", list.join(", ")))
 }
 
 /// Describes a [`mean_weight_share`] as a sentence.
@@ -80,10 +108,27 @@ pub fn missing_targets_warning(
 }
 
 impl ModelCard {
-    /// Adds the job's [`mean_weight_share`], unless its parties may have software that cannot read it.
+    /// Adds the job's [`mean_weight_share`] and the rounds that each agency has missed, unless its parties may have
+    /// software that cannot read them. `rounds_with` gives the number of the `rounds` sums that include an agency.
     #[must_use]
-    pub fn with_weight_share(mut self, job: &Job, share: Option<f64>) -> Self {
+    pub fn with_participation(
+        mut self,
+        job: &Job,
+        rounds: usize,
+        rounds_with: impl Fn(&str) -> usize,
+    ) -> Self {
+        let share = mean_weight_share(job.manifest(), rounds, &rounds_with);
         self.silos.mean_weight_share = share.filter(|_| job.version().states_weight_share());
+        if job.version().states_missed_rounds() {
+            let is_named = !self.silos.named.is_empty();
+            let all = job.manifest().roster.iter().map(|entry| MissedRounds {
+                agency: is_named.then(|| entry.agency.clone()),
+                rounds: rounds.saturating_sub(rounds_with(&entry.agency)),
+            });
+            self.silos.missed_rounds = all.filter(|missed| missed.rounds > 0).collect();
+            // The roster's order could identify unnamed agencies.
+            self.silos.missed_rounds.sort_by_key(|missed| Reverse(missed.rounds));
+        }
         self
     }
 }

@@ -376,16 +376,36 @@ fn cards_from_version_17_on_weight_participation_by_declared_records() {
         // The first agency has three quarters of the records, and takes part in 2 of 10 rounds.
         manifest.roster[0].declared_records = 3000 * (manifest.roster.len() as u64 - 1);
         let job = Job::new(manifest).unwrap();
-        let share = mean_weight_share(job.manifest(), 10, |name| {
-            if name == job.spec().agencies[0] { 2 } else { 10 }
-        });
-        ModelCard::from_state(&job, &job.initial_state(), [])
-            .unwrap()
-            .with_weight_share(&job, share)
+        let rounds_with = |name: &str| if name == job.spec().agencies[0] { 2 } else { 10 };
+        ModelCard::from_state(&job, &job.initial_state(), []).unwrap().with_participation(
+            &job,
+            10,
+            rounds_with,
+        )
     };
     assert_eq!(card_of(17).silos.mean_weight_share, Some(0.4));
     assert!(card_of(17).to_string().contains("agencies with 40.0 %"));
     assert!(!card_of(16).to_json().unwrap().contains("mean_weight_share"));
+    assert!(!card_of(18).to_json().unwrap().contains("missed_rounds"));
+}
+
+#[test]
+fn a_card_counts_missed_rounds_and_names_an_agency_only_if_the_job_says_so() {
+    for (name_agencies, expected) in
+        [(false, "8 by one agency, 1 by one agency."), (true, "8 by south, 1 by north.")]
+    {
+        let mut manifest = manifest(JOB);
+        manifest.spec.card.get_or_insert_default().name_agencies = name_agencies;
+        let job = Job::new(manifest).unwrap();
+        let rounds_with = |agency: &str| match agency {
+            "north" => 9,
+            "south" => 2,
+            _ => 10,
+        };
+        let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
+        let text = card.with_participation(&job, 10, rounds_with).to_string();
+        assert!(text.contains(&format!("Missed rounds: {expected}")), "{text}");
+    }
 }
 
 #[test]

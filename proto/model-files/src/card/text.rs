@@ -400,6 +400,7 @@ impl ModelCard {
         let section = Section::new("Data")
             .paragraph(Text::from_markdown(intro))
             .paragraphs(silos.mean_weight_share.map(super::describe_weight_share))
+            .paragraphs(super::participation::describe_missed_rounds(&silos.missed_rounds))
             .paragraphs(period::describe(&silos.periods))
             .table(table.rows(rows));
         let account = self.row_account.iter().map(|account| Text::from(account.counts_line()));

@@ -13,8 +13,8 @@ use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{SignedMessage as _, SurvivorAck, SurvivorManifest, UploadTurn};
 use crate::secret::AckKey;
 
-/// Maximum number of times that the aggregator may request the same upload. The limit tolerates a few broken
-/// connections and bounds wasted bandwidth.
+/// Maximum number of times that the aggregator may request the same upload without having got further. The limit
+/// tolerates a few broken connections and bounds wasted bandwidth.
 const MAX_UPLOAD_REQUESTS: u8 = 16;
 
 /// The state of a node that has handed over its masked vector for sending to the aggregator.
@@ -27,6 +27,8 @@ pub(super) struct Uploaded {
     pub(super) upload: Upload,
     /// Number of times that the aggregator has requested the upload.
     pub(super) turns: u8,
+    /// The highest chunk index from which the aggregator has requested the upload.
+    pub(super) delivered_chunks: u32,
     /// The shares of each dealer's seeds that this node holds, by dealer.
     pub(super) held_shares: BTreeMap<NodeIndex, SharePair>,
     /// For each peer, the pairwise MAC key that authenticates acknowledgements.
@@ -44,11 +46,15 @@ impl Uploaded {
             )));
         }
         let resumed = self.upload.resume_at(turn.first_chunk);
-        let turns = self.turns + 1;
+        let turns = self.turns + u8::from(turn.first_chunk <= self.delivered_chunks);
+        let delivered_chunks = self.delivered_chunks.max(turn.first_chunk);
         if turns > MAX_UPLOAD_REQUESTS {
             return Err(Fault::aggregator(format!("asked for the upload {turns} times")));
         }
-        Ok((State::Uploaded(Self { turns, ..self }), vec![NodeOutput::Upload(resumed)]))
+        Ok((
+            State::Uploaded(Self { turns, delivered_chunks, ..self }),
+            vec![NodeOutput::Upload(resumed)],
+        ))
     }
 
     pub(super) fn on_manifest(self, attempt: &Attempt, manifest: SurvivorManifest) -> Transition {

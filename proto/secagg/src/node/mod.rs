@@ -250,6 +250,16 @@ impl NodeRound {
         self.state.phase()
     }
 
+    /// Returns how many chunks of the sum need not be sent again after a reconnection.
+    #[must_use]
+    pub fn sum_chunks(&self) -> u32 {
+        match &self.state {
+            State::Revealed(state) => state.received_chunks(),
+            State::Opened(_) | State::Attested(_) => u32::MAX,
+            _ => 0,
+        }
+    }
+
     /// Two messages with which the aggregator contradicted itself, if it did.
     #[must_use]
     pub fn evidence(&self) -> Option<&Evidence> {

@@ -29,6 +29,10 @@ impl Revealed {
         Self { survivors, manifest, chunks, bits, sum: Lanes::zeros(bits, attempt.shape.length) }
     }
 
+    pub(super) fn received_chunks(&self) -> u32 {
+        self.chunks.next_chunk()
+    }
+
     pub(super) fn on_chunk(mut self, chunk: &SumChunk) -> Transition {
         if self.chunks.accept(chunk.index, &chunk.data).map_err(Fault::aggregator)? {
             self.sum.add_packed(self.bits, chunk.index as usize * CHUNK_LANES, &chunk.data);

@@ -143,8 +143,16 @@ impl Masked {
             .signed_by(&attempt.config.identity);
         let upload = Upload::new(attempt.ctx, frames, done);
         let outputs = vec![NodeOutput::Upload(upload.clone())];
-        let next =
-            Uploaded { granted, granted_hash, root, upload, turns: 1, held_shares, ack_keys };
+        let next = Uploaded {
+            granted,
+            granted_hash,
+            root,
+            upload,
+            turns: 1,
+            delivered_chunks: 0,
+            held_shares,
+            ack_keys,
+        };
         Ok((State::Uploaded(next), outputs))
     }
 }

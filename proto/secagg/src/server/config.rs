@@ -3,6 +3,7 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use crate::DEFAULT_UPLOADS;
 use crate::digest::Digest;
 use crate::fault::Fault;
 use crate::graph::Graph;
@@ -11,9 +12,6 @@ use crate::ids::NodeSet;
 use crate::roster::Roster;
 use crate::spool::Scratch;
 use crate::sum::SpareBuffer;
-
-/// Default number of concurrent uploads.
-pub const DEFAULT_UPLOADS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
 
 /// The aggregator's roster, signing key and resource limits.
 #[derive(Debug, Clone)]

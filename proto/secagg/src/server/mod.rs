@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-pub use config::{DEFAULT_UPLOADS, EpochFacts, ServerConfig};
+pub use config::{EpochFacts, ServerConfig};
 pub use epoch::ServerEpoch;
 pub use output::{ServerOutput, ServerPhase};
 

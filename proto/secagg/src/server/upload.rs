@@ -163,7 +163,9 @@ impl Phase for Uploading {
         while self.partial.len() < core.config.uploads.get() + self.extra_turns {
             let Some(node) = self.waiting.pop_front() else { return };
             let chunks = ChunkStream::new(VectorKind::Masked, core.ctx, self.shape);
-            let spool = core.config.scratch.spool(self.shape.bits.packed_bytes(self.shape.length));
+            let concurrent = core.config.uploads.get().min(self.granted.len());
+            let bytes = self.shape.bits.packed_bytes(self.shape.length);
+            let spool = core.config.scratch.spool_among(bytes, concurrent);
             self.partial.insert(node, PartialUpload { chunks, spool });
             let turn = UploadTurn { context: core.ctx, first_chunk: 0 };
             out.push(ServerOutput::Send(node, turn.into()));

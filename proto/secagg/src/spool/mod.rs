@@ -38,7 +38,14 @@ impl Scratch {
     /// An empty spool for a value that will have `expected` bytes.
     #[must_use]
     pub fn spool(&self, expected: usize) -> Spool {
-        let open = self.open.as_ref().filter(|_| expected >= self.min_bytes);
+        self.spool_among(expected, 1)
+    }
+
+    /// An empty spool for one of `count` values of `expected` bytes each. Together, those that stay in memory take no more of it
+    /// than the default number of uploads can.
+    pub(crate) fn spool_among(&self, expected: usize, count: usize) -> Spool {
+        let share = expected.saturating_mul(count) / crate::DEFAULT_UPLOADS.get();
+        let open = self.open.as_ref().filter(|_| expected.max(share) >= self.min_bytes);
         let medium = open.and_then(|open| open().ok()).map(Mutex::new);
         Spool { medium, written: Vec::new(), memory_tail: Vec::new(), expected_bytes: expected }
     }

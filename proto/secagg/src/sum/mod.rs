@@ -41,13 +41,16 @@ impl PackedSum {
     }
 
     /// Iterates over the lanes in chunks of [`CHUNK_LANES`].
-    pub fn pieces(&self) -> impl DoubleEndedIterator<Item = Lanes> {
-        (0..chunk_count(self.shape.length)).map(|index| {
-            let lanes = chunk_range(self.shape.length, index).len();
-            let mut piece = Lanes::zeros(self.shape.bits, lanes);
-            piece.add_packed(self.shape.bits, 0, &self.chunk(index));
-            piece
-        })
+    pub fn pieces(&self) -> impl Iterator<Item = Lanes> {
+        (0..chunk_count(self.shape.length)).map(|index| self.piece(index))
+    }
+
+    /// Returns the lanes of one chunk.
+    #[must_use]
+    pub fn piece(&self, index: usize) -> Lanes {
+        let mut piece = Lanes::zeros(self.shape.bits, chunk_range(self.shape.length, index).len());
+        piece.add_packed(self.shape.bits, 0, &self.chunk(index));
+        piece
     }
 
     /// Unpacks all lanes.

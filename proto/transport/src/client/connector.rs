@@ -21,9 +21,10 @@ use tokio_rustls::client::TlsStream;
 use crate::client::ClientOptions;
 use crate::client::address::Address;
 use crate::client::dial::{self, STAGGER, race};
-use crate::client::liveness::{Destination, MonitoredStream, SilenceLimits};
+use crate::client::liveness::{AggregatorSilence, Destination, SilenceLimits};
 use crate::client::proxy::Proxy;
 use crate::error::{Step, TransportError};
+use crate::silence::MonitoredStream;
 use crate::socket;
 
 /// Connection attempts per address after the previous connection timed out from inactivity. One is not enough, because
@@ -42,7 +43,7 @@ pub(crate) struct Connector {
 }
 
 /// A TLS connection on which the server's first bytes wait to be read.
-pub(crate) type AcceptedStream = TlsStream<MonitoredStream<TcpStream>>;
+pub(crate) type AcceptedStream = TlsStream<MonitoredStream<TcpStream, AggregatorSilence>>;
 
 impl Connector {
     pub(crate) async fn connect(self: Arc<Self>) -> Result<AcceptedStream, TransportError> {
@@ -160,7 +161,9 @@ impl Connector {
             without_pulse: options.keep_alive_interval.saturating_add(options.keep_alive_timeout),
         };
         let destination = Destination { authority: endpoint.clone(), peer };
-        let stream = MonitoredStream::new(stream, destination, options.liveness.clone(), limits);
+        let liveness = options.liveness.clone();
+        let stream =
+            MonitoredStream::new(stream, AggregatorSilence { destination, liveness, limits });
         let handshake = async {
             let connector = TlsConnector::from(self.config.clone());
             let mut tls = connector.connect(target.name.clone(), stream).await?;

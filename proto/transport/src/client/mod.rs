@@ -28,16 +28,13 @@ use crate::pki::credentials::NodeCredentials;
 use crate::pki::identity::TrustDomain;
 use crate::pki::tls;
 use crate::pki::verify::Roots;
+use crate::silence::PING_TIMEOUT;
 
 /// Size of the HTTP/2 flow-control windows, which bound the data in flight from the aggregator to this client.
-const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+pub(crate) const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 /// Largest HTTP/2 frame that the aggregator may send. It is large so that an aggregated vector needs few frames.
 const FRAME_BYTES: u32 = 256 * 1024;
-
-/// HTTP/2's ping timeout, effectively disabled because it can expire while other bytes still arrive. [`Liveness`]
-/// detects dead connections instead.
-const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Settings of a node's connections.
 #[derive(Debug, Clone)]

@@ -25,8 +25,10 @@ use tributary_wire::Member;
 use crate::peer::{PeerIdentity, PeerInfo};
 use crate::pki::revocation::{PeerCertificate, RevocationList};
 use crate::server::log_throttle::LogThrottle;
+use crate::server::peer_silence::PeerSilence;
 use crate::server::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::{ServerOptions, ServerTls, TlsSnapshot};
+use crate::silence::MonitoredStream;
 use crate::socket;
 
 /// Delay after a failed `accept`, which usually means that file descriptors are exhausted.
@@ -34,7 +36,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An authenticated connection.
 pub(crate) struct PeerStream {
-    tls: TlsStream<TcpStream>,
+    tls: TlsStream<MonitoredStream<TcpStream, PeerSilence>>,
     info: PeerInfo,
     close_signal: Pin<Box<dyn Future<Output = CloseReason> + Send>>,
     ended: Option<CloseReason>,
@@ -153,7 +155,9 @@ impl Acceptor {
         let settings = self.tls.watch();
         let current = settings.borrow().clone();
         let acceptor = TlsAcceptor::from(current.config.clone());
-        let tls = tokio::time::timeout(self.options.handshake_timeout, acceptor.accept(stream))
+        let silence = self.options.keep_alive_interval + self.options.keep_alive_timeout;
+        let stream = MonitoredStream::new(stream, PeerSilence::new(silence));
+        let mut tls = tokio::time::timeout(self.options.handshake_timeout, acceptor.accept(stream))
             .await
             .map_err(|_| format!("no handshake within {:?}", self.options.handshake_timeout))?
             .map_err(|e| e.to_string())?;
@@ -177,6 +181,9 @@ impl Acceptor {
                 (PeerIdentity::Member(member), Some(certificate))
             }
         };
+        if let PeerIdentity::Member(Member::Person(..)) = identity {
+            tls.get_mut().0.limit.allow_for_downloads();
+        }
         let (connection_permits, slot) = match &identity {
             PeerIdentity::Anonymous => (&self.anonymous_permits, None),
             PeerIdentity::Member(member) => {

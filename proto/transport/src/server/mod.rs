@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod log_throttle;
+mod peer_silence;
 pub(crate) mod serve;
 pub mod slots;
 
@@ -37,7 +38,7 @@ pub struct ServerOptions {
     pub anonymous_lifetime: Duration,
     /// HTTP/2 ping interval.
     pub keep_alive_interval: Duration,
-    /// A peer that does not answer a ping for this long is considered dead.
+    /// A peer that sends nothing for this long after a ping is considered dead.
     pub keep_alive_timeout: Duration,
     /// How long gRPC calls in progress may continue after the shutdown signal.
     pub shutdown_grace: Duration,

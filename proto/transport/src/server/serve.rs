@@ -11,6 +11,7 @@ use crate::access::AccessGate;
 use crate::error::TransportError;
 use crate::server::accept;
 use crate::server::{ServerOptions, ServerTls};
+use crate::silence::PING_TIMEOUT;
 
 /// Size of the HTTP/2 flow-control windows, which bound the data in flight from a client per stream and per connection.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
@@ -39,7 +40,7 @@ pub async fn serve(
     let grace = options.shutdown_grace;
     let mut server = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(options.keep_alive_interval))
-        .http2_keepalive_timeout(Some(options.keep_alive_timeout))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .max_concurrent_streams(MAX_STREAMS)

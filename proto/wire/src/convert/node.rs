@@ -13,9 +13,9 @@ use crate::limits::{
 };
 use crate::names::DatasetName;
 use crate::session::{
-    Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, RefusalCode, RefusalDetail,
-    Report, ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, UsedNumbers,
-    Withdrawal,
+    AttemptProgress, Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, RefusalCode,
+    RefusalDetail, Report, ReportCode, Resume, Secagg, SignedJson, StateProgress, StudyAnswer,
+    StudyReply, UsedNumbers, Withdrawal,
 };
 use crate::text::Text;
 use crate::v1::{self, job_reply::Answer, node_frame::Frame};
@@ -29,6 +29,7 @@ impl TryFrom<v1::NodeFrame> for FromNode {
             Frame::JobReply(m) => parse_job_reply(m).map(Self::JobReply),
             Frame::Secagg(m) => m.try_into().map(Self::Secagg),
             Frame::Report(m) => parse_report(m).map(Self::Report),
+            Frame::Heartbeat(v1::Heartbeat { leaving: true, .. }) => Ok(Self::Leaving),
             Frame::Heartbeat(v1::Heartbeat { book: None, limits, .. }) if !limits.is_empty() => {
                 bytes("heartbeat.limits", limits, MAX_LIMITS_BYTES).map(Self::Limits)
             }
@@ -88,6 +89,9 @@ impl From<FromNode> for v1::NodeFrame {
             FromNode::Computing(job) => {
                 Frame::Heartbeat(v1::Heartbeat { computing: job.to_vec(), ..Default::default() })
             }
+            FromNode::Leaving => {
+                Frame::Heartbeat(v1::Heartbeat { leaving: true, ..Default::default() })
+            }
             FromNode::Limits(limits) => {
                 Frame::Heartbeat(v1::Heartbeat { limits, ..Default::default() })
             }
@@ -146,12 +150,19 @@ impl From<Dataset> for v1::Dataset {
 
 impl From<Resume> for v1::Resume {
     fn from(m: Resume) -> Self {
-        let upload_context = m.upload.map(|context| context.to_vec()).unwrap_or_default();
+        let state = m.state.map(|StateProgress { job, round, chunks }| v1::StateProgress {
+            job_hash: job.to_vec(),
+            round,
+            chunks,
+        });
         Self {
             job_hash: m.job.to_vec(),
             next_round: m.next_round,
             epoch: m.epoch,
-            upload_context,
+            attempt_context: m.attempt.map(|attempt| attempt.context.to_vec()).unwrap_or_default(),
+            sum_chunks: m.attempt.map_or(0, |attempt| attempt.sum_chunks),
+            awaits_certificate: m.attempt.is_some_and(|attempt| attempt.awaits_certificate),
+            state,
             answered_epoch: m.used.epoch,
             next_attempt: m.used.next_attempt.into(),
             charged_attempts: m.used.charged_attempts.into(),
@@ -281,11 +292,24 @@ fn parse_card(m: v1::Card) -> Result<Card, WireError> {
 
 fn parse_resume(m: v1::Resume) -> Result<Resume, WireError> {
     let job = array("hello.resume.job_hash", &m.job_hash)?;
-    let upload = if m.upload_context.is_empty() {
+    let progress = if m.attempt_context.is_empty() {
         None
     } else {
-        Some(array("hello.resume.upload_context", &m.upload_context)?)
+        let context = array("hello.resume.attempt_context", &m.attempt_context)?;
+        Some(AttemptProgress {
+            context,
+            sum_chunks: m.sum_chunks,
+            awaits_certificate: m.awaits_certificate,
+        })
     };
+    let state = m.state.map(|v1::StateProgress { job_hash, round, chunks }| {
+        array("hello.resume.state.job_hash", &job_hash).map(|job| StateProgress {
+            job,
+            round,
+            chunks,
+        })
+    });
+    let state = state.transpose()?;
     let attempt = |number: u32| {
         let problem = "has an attempt number above 65535";
         u16::try_from(number).map_err(|_| WireError::Invalid { field: "hello.resume", problem })
@@ -298,7 +322,15 @@ fn parse_resume(m: v1::Resume) -> Result<Resume, WireError> {
     let identifier = Some(m.identifier).filter(|identifier| !identifier.is_empty());
     let identifier = identifier.map(|text| Text::parse("hello.resume.identifier", text));
     let identifier = identifier.transpose()?;
-    Ok(Resume { job, next_round: m.next_round, epoch: m.epoch, upload, used, identifier })
+    Ok(Resume {
+        job,
+        next_round: m.next_round,
+        epoch: m.epoch,
+        attempt: progress,
+        state,
+        used,
+        identifier,
+    })
 }
 
 fn parse_held_state(m: v1::HeldState) -> Result<HeldState, WireError> {

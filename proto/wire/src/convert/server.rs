@@ -27,8 +27,13 @@ impl TryFrom<v1::ServerFrame> for ToNode {
             Frame::Secagg(m) => m.try_into().map(Self::Secagg),
             Frame::StateChunk(m) => parse_state_chunk(m).map(Self::StateChunk),
             Frame::StateRequest(m) => {
-                Ok(Self::StateRequest { job: array("state_request.job_hash", &m.job_hash)? })
+                let job = array("state_request.job_hash", &m.job_hash)?;
+                Ok(Self::StateRequest { job, first_chunk: m.first_chunk })
             }
+            Frame::Resumed(m) => Ok(Self::Resumed {
+                job: array("resumed.job_hash", &m.job_hash)?,
+                continues: m.continues,
+            }),
             Frame::Idle(m) => Ok(Self::Idle { text: Text::parse("idle.text", m.text)? }),
             Frame::JobEnd(m) => parse_job_end(m).map(Self::JobEnd),
             Frame::Checkpoint(m) => parse_checkpoint(&m).map(Self::Checkpoint),
@@ -77,8 +82,11 @@ impl From<ToNode> for v1::ServerFrame {
             }),
             ToNode::Secagg(m) => Frame::Secagg(m.into()),
             ToNode::StateChunk(m) => Frame::StateChunk(m.into()),
-            ToNode::StateRequest { job } => {
-                Frame::StateRequest(v1::StateRequest { job_hash: job.to_vec() })
+            ToNode::StateRequest { job, first_chunk } => {
+                Frame::StateRequest(v1::StateRequest { job_hash: job.to_vec(), first_chunk })
+            }
+            ToNode::Resumed { job, continues } => {
+                Frame::Resumed(v1::Resumed { job_hash: job.to_vec(), continues })
             }
             ToNode::Idle { text } => Frame::Idle(v1::Idle { text: text.into_string() }),
             ToNode::JobEnd(m) => Frame::JobEnd(v1::JobEnd {

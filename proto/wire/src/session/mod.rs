@@ -12,8 +12,8 @@ pub use codes::{
     JobOutcome, RefusalCode, RefusalDetail, ReportCode, SessionRefusalCode, StudyAnswer,
 };
 pub use node::{
-    Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, Report, Resume, SignedJson,
-    StudyReply, UsedNumbers, Withdrawal,
+    AttemptProgress, Card, Dataset, FromNode, HeldState, Hello, JobDecision, JobReply, Report,
+    Resume, SignedJson, StateProgress, StudyReply, UsedNumbers, Withdrawal,
 };
 pub use server::{
     Checkpoint, JobEnd, JobOffer, JobStart, PersonDetails, Refused, Requester, StateChunk,

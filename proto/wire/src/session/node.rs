@@ -10,6 +10,7 @@ use crate::text::Text;
 
 /// A frame that a node sends to the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a session has few frames in memory at a time")]
 pub enum FromNode {
     /// Always the first frame.
     Hello(Hello),
@@ -23,12 +24,14 @@ pub enum FromNode {
     Heartbeat,
     /// The node's budget ledger has new entries. Older software reads this as a [`FromNode::Heartbeat`].
     Ledger(LedgerMark),
-    /// The node is still computing for a round of the job with this hash. Older software reads this as a
+    /// The node is still computing or downloading for a round of the job with this hash. Older software reads this as a
     /// [`FromNode::Heartbeat`].
     Computing([u8; 32]),
     /// The policy limits that the agency publishes, as JSON keyed by dataset. Older software reads this as a
     /// [`FromNode::Heartbeat`].
     Limits(Vec<u8>),
+    /// The node is stopping, so that no attempt should wait for it. Older software reads this as a [`FromNode::Heartbeat`].
+    Leaving,
     /// A dataset card (a dataset's public description) that the aggregator has requested.
     Card(Card),
     /// The agency's decision on a study (a data access request) that the aggregator sent to the node in this session.
@@ -161,12 +164,36 @@ pub struct Resume {
     pub next_round: u32,
     /// The key epoch whose pairwise keys the node holds, if any.
     pub epoch: Option<u32>,
-    /// The context hash that identifies a round attempt whose masked vector the node still holds, if any.
-    pub upload: Option<[u8; 32]>,
+    /// The attempt in which the node is, if any.
+    pub attempt: Option<AttemptProgress>,
+    /// The part that the node has of a state whose transfer was interrupted.
+    pub state: Option<StateProgress>,
     /// The numbers that an aggregator must skip if it has lost track of them.
     pub used: UsedNumbers,
     /// The job's identifier. Older software omits it.
     pub identifier: Option<Text>,
+}
+
+/// How far a node that reconnects has come in an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AttemptProgress {
+    /// The context hash, which identifies the attempt.
+    pub context: [u8; 32],
+    /// The number of chunks of the sum that the node has.
+    pub sum_chunks: u32,
+    /// Whether the node has signed the result, and lacks only the certificate.
+    pub awaits_certificate: bool,
+}
+
+/// The first chunks of a certified state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StateProgress {
+    /// The job that produced the state, which is an earlier one for a job's initial state.
+    pub job: [u8; 32],
+    /// The round that produced the state.
+    pub round: u32,
+    /// The number of chunks that have arrived.
+    pub chunks: u32,
 }
 
 /// A node's answer to a job offer.
@@ -215,10 +242,10 @@ pub struct Report {
 
 impl fmt::Debug for Resume {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { job, next_round, epoch, upload, .. } = self;
-        let upload = upload.as_ref().map(short_hash);
+        let Self { job, next_round, epoch, attempt, .. } = self;
+        let attempt = attempt.map(|attempt| short_hash(&attempt.context));
         let job = short_hash(job);
-        write!(f, "Resume({job}, next round {next_round}, epoch {epoch:?}, upload {upload:?})")
+        write!(f, "Resume({job}, next round {next_round}, epoch {epoch:?}, attempt {attempt:?})")
     }
 }
 

@@ -46,6 +46,15 @@ pub enum ToNode {
     StateRequest {
         /// The job's hash.
         job: [u8; 32],
+        /// The number of chunks that the aggregator has from an interrupted answer.
+        first_chunk: u32,
+    },
+    /// The answer to a `Hello` that named an attempt.
+    Resumed {
+        /// The job's hash.
+        job: [u8; 32],
+        /// Whether the node is still in the attempt, and repeats its messages. Otherwise it abandons the attempt.
+        continues: bool,
     },
 }
 

@@ -5,6 +5,7 @@
 
 use tributary_wire::DatasetName;
 use tributary_wire::Text;
+use tributary_wire::session::AttemptProgress;
 use tributary_wire::session::*;
 
 pub fn node_frames() -> Vec<(&'static str, FromNode)> {
@@ -26,7 +27,8 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                     job,
                     next_round: 7,
                     epoch: Some(0),
-                    upload: None,
+                    attempt: None,
+                    state: None,
                     used: Default::default(),
                     identifier: None,
                 }),
@@ -50,7 +52,12 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                     job,
                     next_round: 7,
                     epoch: Some(1),
-                    upload: Some([5; 32]),
+                    attempt: Some(AttemptProgress {
+                        context: [5; 32],
+                        sum_chunks: 0,
+                        awaits_certificate: false,
+                    }),
+                    state: None,
                     used: Default::default(),
                     identifier: None,
                 }),

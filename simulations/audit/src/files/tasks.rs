@@ -291,6 +291,7 @@ fn add_round_tasks(
             );
             sum.iter_mut().zip(contribution).for_each(|(sum, value)| *sum += value);
         }
+        planned.round_to_steps(&mut sum);
         state = job.apply(&state, &sum, AGENCIES.len()).map_err(SimulationError::settings)?;
     }
     Ok(())

@@ -30,8 +30,14 @@ const LOG_TARGET: &str = "tributary_simulations::federation::protocol";
 
 /// Timeouts in virtual milliseconds. A crashed node is detected immediately, so the timeouts serve only to end a job
 /// that cannot continue.
-const TIMEOUTS: Timeouts =
-    Timeouts { gather: 60_000, step: 60_000, train: 600_000, rejoin: 600_000, max_computing: None };
+const TIMEOUTS: Timeouts = Timeouts {
+    gather: 60_000,
+    step: 60_000,
+    train: 600_000,
+    resume: 600_000,
+    rejoin: 600_000,
+    max_computing: None,
+};
 
 /// Virtual milliseconds by which the clock advances when no node has frames to process.
 const IDLE_MILLIS: u64 = 1_000;

@@ -102,6 +102,7 @@ fn release_section(claim: &ReleaseClaim) -> Section {
         ("scale", format!("{:.3}", release.scale)),
         ("sensitivity", format!("{:.3}", release.sensitivity)),
         ("noise per node", format!("{:.3}", release.sigma_local)),
+        ("rounding step", release.step.map(|step| step.to_string()).unwrap_or_default()),
         ("sampler", format!("{sampler}; total variation {distance:.1e} per sample")),
     ])
 }

@@ -1,6 +1,6 @@
 //! The privacy calculator. Given three of epsilon, noise multiplier, sampling rate and rounds, it computes the fourth.
 //! For a federation it also reports epsilon against each of the four adversaries in `Adversary::ALL`, and the lane
-//! width (bits per vector element) in the default *wide* encoding and in the coarser *compact* encodings.
+//! width (bits per vector element) in *wide* encoding and in *compact* encoding, the default of larger models.
 //!
 //! It uses no job, file or data. Bounds come from the Renyi accountant, except that a federation's noise for a target
 //! epsilon is calibrated with privacy loss distributions, as for a job. The numerical estimates of epsilon are for
@@ -12,7 +12,8 @@ mod text;
 use serde::Serialize;
 use tributary_dp::{
     Accountant, Adversary, Compact, JobPrivacy, LossMechanism, NoiseScope, Part, RdpCurve, Release,
-    ReleaseParameters, calibrate, epsilon_for_noise, max_sampling_rate, max_steps, pld_epsilon,
+    ReleaseParameters, Rounding, calibrate, epsilon_for_noise, max_sampling_rate, max_steps,
+    pld_epsilon,
 };
 
 pub use table::{Sweep, SweepRow};
@@ -260,22 +261,25 @@ impl PrivacySolution {
 }
 
 impl Encoding {
-    /// Returns the wide encoding and the compact encodings at resolutions from 8 down to 1/2. Infeasible ones are
+    /// Returns the wide encoding, and compact encoding at its default resolution and two finer ones. Infeasible ones are
     /// omitted.
     fn table(parameters: &ReleaseParameters) -> Vec<Self> {
         let encoding = |resolution: Option<f64>| {
-            let compact = resolution.map(|resolution| Compact { resolution });
+            let rounding = resolution.map(|resolution| {
+                Rounding::new(Some(Compact { resolution }), parameters.sampling_rate, ASSUMED_UNITS)
+            });
             let release =
-                Release::derive(&ReleaseParameters { compact, ..parameters.clone() }).ok()?;
+                Release::derive(&ReleaseParameters { rounding, ..parameters.clone() }).ok()?;
             let scaled_clip_norm = release.scale * parameters.clip_norm;
-            Some(Self {
+            let rounding_factor = release.share_deviation() / release.sigma_local;
+            (release.step.is_some() == rounding.is_some()).then(|| Self {
                 resolution,
                 bits: release.lane_bits,
                 vector_bytes: packed_bytes(parameters.dimension, release.lane_bits),
-                relative_noise: release.sensitivity / scaled_clip_norm,
+                relative_noise: rounding_factor * release.sensitivity / scaled_clip_norm,
             })
         };
-        let compact = [8.0, 4.0, 2.0, 1.0, 0.5].map(Some);
+        let compact = [16.0, 4.0, Rounding::MIN_RESOLUTION].map(Some);
         [None].into_iter().chain(compact).filter_map(encoding).collect()
     }
 }
@@ -300,6 +304,7 @@ impl Federation {
             noise: NoiseScope::Distributed,
             count_noise: None,
             compact: None,
+            rounding: None,
             exact: false,
             apart: false,
             fallback_survivors: None,

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use tributary_dp::PLD_LABEL;
+use tributary_dp::{PLD_LABEL, Rounding};
 
 use super::{PrivacySolution, Sweep};
 
@@ -54,7 +54,11 @@ impl fmt::Display for PrivacySolution {
             writeln!(f, "\nencoding             bits  MB / round  extra noise")?;
         }
         for e in &self.encodings {
-            let name = e.resolution.map_or("wide".to_owned(), |r| format!("compact = {r}"));
+            let name = match e.resolution {
+                None => "wide".to_owned(),
+                Some(Rounding::MIN_RESOLUTION) => "compact (default)".to_owned(),
+                Some(resolution) => format!("compact = {resolution}"),
+            };
             let (megabytes, extra_noise_percent) =
                 (e.vector_bytes as f64 / 1e6, (e.relative_noise - 1.0) * 100.0);
             writeln!(

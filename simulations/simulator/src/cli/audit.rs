@@ -12,7 +12,7 @@ use tributary_federation::trainers::TrainerKind;
 pub const EXAMPLES: &str = "Examples:
   tributary privacy audit                                 the built-in job, about a minute
   tributary privacy audit --job job.toml --out audit.json
-  tributary privacy audit --job job.toml --compact 2      the same job in compact encoding
+  tributary privacy audit --job job.toml --compact 4      the same job in compact encoding
   tributary privacy audit --quick --mutant half-sigma     see it fail (exit code 3)
 
 It is a black-box audit: it runs the node's own code on synthetic records, and compares the output
@@ -35,10 +35,9 @@ pub struct AuditArgs {
     /// Declared (public) record count of each agency, in the order of the job's `agencies` [default: 10,000 each].
     #[arg(long, value_name = "N1,N2,..", value_delimiter = ',', requires = "job")]
     pub declared: Vec<u64>,
-    /// Audit the job with its vectors in compact encoding, which sends fewer bits per parameter and adds more noise.
-    /// The vectors are scaled so that the root mean square of a clipped vector's coordinates is this many integer units
-    /// [4 if no value is given]. Without this option or --mutant, the built-in job is audited in both the default
-    /// (wide) and the compact encoding.
+    /// Audit the job in compact encoding, with this `privacy.compact.resolution` [4 if no value is given]. A job that has
+    /// compact encoding by default needs no option. Without this option or --mutant, the built-in job is audited in both
+    /// wide and compact encoding.
     #[arg(long, value_name = "RESOLUTION", num_args = 0..=1, default_missing_value = "4")]
     pub compact: Option<f64>,
     /// Run a fifth of the default number of repetitions.

@@ -1,5 +1,5 @@
-//! A TCP relay on the loopback between the nodes and the aggregator. It paces a job without using the processor, and cuts
-//! the link.
+//! A TCP relay on the loopback between the nodes and the aggregator. It paces a job without using the processor, and slows,
+//! resets or cuts the link.
 //!
 //! The relay sees only TLS records, and must not depend on the protocol.
 
@@ -25,6 +25,10 @@ pub(super) struct Relay {
 #[derive(Default)]
 struct Link {
     delay_millis: AtomicU64,
+    /// The rate of each connection in each direction, or 0 for no limit.
+    bytes_per_second: AtomicU64,
+    /// The number of resets so far. A connection ends when it changes.
+    resets: AtomicU64,
     is_cut: AtomicBool,
     is_closed: AtomicBool,
 }
@@ -53,6 +57,16 @@ impl Relay {
     /// Delays the data in each direction by this many milliseconds.
     pub(super) fn set_delay(&self, millis: u64) {
         self.link.delay_millis.store(millis, SeqCst);
+    }
+
+    /// Limits the rate of each connection. 0 removes the limit.
+    pub(super) fn set_rate(&self, bytes_per_second: u64) {
+        self.link.bytes_per_second.store(bytes_per_second, SeqCst);
+    }
+
+    /// Closes the open connections, and loses the data that they are about to forward.
+    pub(super) fn reset(&self) {
+        self.link.resets.fetch_add(1, SeqCst);
     }
 
     /// Closes all connections and refuses new ones, or ends that outage.
@@ -89,13 +103,19 @@ fn forward(mut from: &TcpStream, mut to: &TcpStream, link: &Link) -> io::Result<
     from.set_read_timeout(Some(IDLE_CHECK))?;
     to.set_nodelay(true)?;
     let mut buffer = vec![0; 1 << 16];
-    while !link.is_cut.load(SeqCst) {
+    let resets = link.resets.load(SeqCst);
+    let is_open = || !link.is_cut.load(SeqCst) && link.resets.load(SeqCst) == resets;
+    while is_open() {
         match from.peek(&mut buffer[..1]) {
             Ok(0) => break,
             Ok(_) => {
                 thread::sleep(Duration::from_millis(link.delay_millis.load(SeqCst)));
                 let length = from.read(&mut buffer)?;
-                to.write_all(&buffer[..length])?;
+                let millis = (1000 * length as u64).checked_div(link.bytes_per_second.load(SeqCst));
+                thread::sleep(Duration::from_millis(millis.unwrap_or(0)));
+                if is_open() {
+                    to.write_all(&buffer[..length])?;
+                }
             }
             Err(error)
                 if matches!(

@@ -21,6 +21,7 @@ fn privacy(noise_multiplier: f64, rounds: u32) -> JobPrivacy {
         noise: NoiseScope::Distributed,
         count_noise: None,
         compact: None,
+        rounding: None,
         exact: false,
         apart: false,
         fallback_survivors: None,

@@ -18,6 +18,7 @@ fn release(noise_multiplier: f64) -> Release {
         noise: NoiseScope::Distributed,
         count_noise: None,
         compact: None,
+        rounding: None,
         exact: true,
         apart: false,
         fallback_survivors: None,

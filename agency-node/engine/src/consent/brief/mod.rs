@@ -11,6 +11,7 @@ use serde::Serialize;
 use tributary_catalogue::UnpublishedColumns;
 use tributary_dp::{Adversary, Wording};
 use tributary_job::period::Period;
+use tributary_job::plan::traffic::Traffic;
 use tributary_job::plan::{Needs, TableSize};
 use tributary_job::spec::printable;
 use tributary_job::{Job, Operation, OperationPlan};
@@ -136,6 +137,8 @@ pub struct WorkSummary {
     /// The time, memory and disk for this agency's declared records. Absent for a query.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub needs: Option<Needs>,
+    /// The bytes that this node sends and receives.
+    pub traffic: Traffic,
     /// Estimated seconds per round on one processor core. Absent if the job trains nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds_a_round: Option<f64>,
@@ -367,6 +370,7 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
         papers: description::describe_card_texts(spec),
         memory_mib: resources::memory_mib(job, declared_records, policy),
         needs: resources::needs(job, &table, policy, None),
+        traffic: job.plan().traffic(),
         seconds_a_round: resources::round_seconds(
             job,
             Operation::is_training,

@@ -35,7 +35,7 @@ impl ActiveJob {
 
     /// Returns whether a key agreement, an attempt or a state transfer is in progress.
     pub(in crate::engine) fn is_under_way(&self) -> bool {
-        self.keys.pending.is_some() || self.is_in_attempt() || self.transfer.is_some()
+        self.keys.pending.is_some() || self.is_in_attempt() || self.is_receiving_state()
     }
 
     /// Returns whether this node has joined an attempt, or is about to.

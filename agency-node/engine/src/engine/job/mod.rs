@@ -6,6 +6,7 @@ pub(super) mod client_state;
 mod epoch;
 pub(super) mod noise_pool;
 mod noisy_vector;
+mod resumption;
 mod round;
 pub(super) mod sample_seeds;
 pub(super) mod samplers;
@@ -35,7 +36,7 @@ use self::transfer::Transfer;
 use self::unchanged_table::TableDigests;
 use super::loading::{JobInput, Load, SourceVersion, Task, resolve_participation, with_tensors};
 use super::{EngineSetup, Output, Secret, StoredJob, report};
-use crate::budget_ledger::{ContinuedJob, JobCost, ProtectedUnit};
+use crate::budget_ledger::{BudgetLedger, ContinuedJob, JobCost, ProtectedUnit};
 use crate::engine::admission::deferral::{BlockingConditions, Deferral};
 use crate::engine::error::{RestoreError, TransferError};
 use crate::policy::Refusal;
@@ -175,7 +176,7 @@ impl ActiveJob {
         setup: &EngineSetup,
         (job, periods): (RunnableJob, Option<PeriodFilter>),
         placement: Placement,
-        stored: &StoredJob,
+        (stored, ledger): (&StoredJob, &BudgetLedger),
     ) -> Result<Self, RestoreError> {
         // A stored state replaces the starting values, so the tensor file may be gone by then.
         let job = match with_tensors(setup, job.clone()) {
@@ -189,10 +190,20 @@ impl ActiveJob {
             (JobInput::Unloaded, SourceVersion::default()),
         )
         .map_err(RestoreError::Unavailable)?;
+        let keys = stored
+            .epoch
+            .as_ref()
+            .map(|secret| NodeEpoch::from_secret_bytes(job.job.roster(), secret));
+        job.keys = JobKeys::from_stored(keys.transpose()?, stored.answered);
         match (&stored.state, &stored.start) {
+            (Some((state, certificate)), _) if state.is_empty() => {
+                job.await_lost_state(certificate, ledger)?
+            }
             (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,
-            (None, Some(initial_state)) => job.restore_start(initial_state)?,
-            (None, None) => {}
+            (None, Some(initial_state)) if !initial_state.is_empty() => {
+                job.restore_start(initial_state)?
+            }
+            (None, _) => {}
         }
         if let Some(client_state) = &mut job.client_state {
             let stored_bytes = stored.client_state.as_deref();
@@ -208,11 +219,6 @@ impl ActiveJob {
         if job.plan().resends_vectors() {
             job.charged_vector = stored.client_state.as_deref().and_then(NoisyVector::decode);
         }
-        let keys = stored
-            .epoch
-            .as_ref()
-            .map(|secret| NodeEpoch::from_secret_bytes(job.job.roster(), secret));
-        job.keys = JobKeys::from_stored(keys.transpose()?, stored.answered);
         Ok(job)
     }
 
@@ -230,6 +236,7 @@ impl ActiveJob {
             || (state.completed == self.state.completed
                 && self.certificate.is_some()
                 && !is_same_state)
+            || !self.initial_state.may_be_replaced_by(state.completed, &certificate)
         {
             return Err(TransferError::NotNewer(state.completed));
         }
@@ -280,12 +287,6 @@ impl ActiveJob {
             Some(running) => running.phase(),
             None => "between rounds".into(),
         }
-    }
-
-    /// Returns the running attempt's context hash if its vector is masked and no later phase has begun. The upload can
-    /// then resume from the first chunk that the aggregator lacks.
-    pub(super) fn resumable_upload(&self) -> Option<[u8; 32]> {
-        self.running.as_ref().and_then(RunningAttempt::resumable_upload)
     }
 
     /// Returns the number of the key epoch whose keys this node holds.

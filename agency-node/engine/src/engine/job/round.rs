@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tributary_job::{AttemptKind, AttemptPlan, EncodedState, ModelState, Operation, OperationPlan};
 use tributary_secagg::{
-    Digest, Fault, Lanes, NodeOutput, NodePhase, NodeRound, NodeSet, ResultQc, RoundStart,
-    RoundView, ServerMessage,
+    Digest, Fault, Lanes, NodeMessage, NodeOutput, NodePhase, NodeRound, NodeSet, ResultQc,
+    RoundStart, RoundView, ServerMessage,
 };
 use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
 use tributary_wire::session::ReportCode;
@@ -29,7 +29,7 @@ const MAX_FREE_UPLOADS: usize = 64;
 
 /// The running attempt.
 pub(in crate::engine) struct RunningAttempt {
-    protocol: NodeRound,
+    pub(super) protocol: NodeRound,
     round: u32,
     attempt: u16,
     attempt_kind: AttemptKind,
@@ -55,6 +55,8 @@ pub(in crate::engine) struct RunningAttempt {
     survivors: Option<NodeSet>,
     /// The packed sum of an evaluation, once it is unmasked.
     evaluation_sum: Option<Vec<u8>>,
+    /// The messages that the node has sent, except for its vector. They are repeated after a reconnection.
+    pub(super) sent: Vec<NodeMessage>,
 }
 
 /// The failure of an attempt: a code for the aggregator and a message for the local log.
@@ -78,12 +80,6 @@ impl RunningAttempt {
 
     pub(in crate::engine) fn phase(&self) -> String {
         format!("round {}, attempt {}: {}", self.round, self.attempt, self.protocol.phase())
-    }
-
-    /// Returns the attempt's context hash if its vector is masked or uploaded, so that the upload can be resumed.
-    pub(in crate::engine) fn resumable_upload(&self) -> Option<[u8; 32]> {
-        let masked = matches!(self.protocol.phase(), NodePhase::Masked | NodePhase::Uploaded);
-        masked.then(|| self.protocol.ctx().0)
     }
 
     pub(in crate::engine) fn kind(&self) -> Operation {
@@ -218,8 +214,10 @@ impl ActiveJob {
             charged: false,
             survivors: None,
             evaluation_sum: None,
+            sent: Vec::new(),
         });
-        self.send(&commit, out);
+        self.transfer = None;
+        self.send_in_attempt(commit, out);
         Ok(())
     }
 
@@ -316,7 +314,7 @@ impl ActiveJob {
         for output in outputs {
             let next_outputs = match output {
                 NodeOutput::Send(message) => {
-                    self.send(&message, out);
+                    self.send_in_attempt(message, out);
                     continue;
                 }
                 NodeOutput::Upload(upload) => {

@@ -85,7 +85,7 @@ impl ActiveJob {
             statement: source.text.clone(),
             signature: hex::encode(source.signature),
             card: None,
-            from_round: self.state.completed,
+            from_round: self.next_possible_round(),
         })
     }
 

@@ -2,17 +2,19 @@
 //!
 //! The aggregator's offer of the new job includes the earlier job's manifest and the round certificate of that job's
 //! model state, which are verified first. The state follows in chunks before the first round and is then persisted. A
-//! node that disconnects or crashes during the transfer receives the state again, and joins no round until the whole
+//! node that disconnects during the transfer receives the rest of the state, and joins no round until the whole
 //! state has arrived. The same holds for a job in `[compared_with]`, whose state comes first. This module does no file I/O.
 
 use std::sync::Arc;
 
 use tributary_job::{EncodedState, Job, Manifest, Predecessor, StartError, StartModel};
+use tributary_secagg::{Digest, ResultQc};
 use tributary_wire::session::{JobOffer, ReportCode, StateChunk};
 
 use super::ActiveJob;
 use super::transfer::Transfer;
-use crate::engine::error::RestoreError;
+use crate::budget_ledger::BudgetLedger;
+use crate::engine::error::{RestoreError, TransferError};
 use crate::engine::{Output, StateChange};
 
 /// Whether a job's initial state is available.
@@ -22,6 +24,13 @@ pub(in crate::engine) enum InitialState {
     /// The node waits for the aggregator to send the model state of the earlier job that the latest offer of this job
     /// names. `None` until an offer arrives.
     Awaited(Option<Box<Origin>>),
+    /// The file of the node's certified state is lost or damaged, so the node waits for the aggregator to send a state.
+    Lost {
+        /// The hash of the lost state.
+        state_hash: Digest,
+        /// The last round that the node has joined or paid for.
+        last_round: u32,
+    },
 }
 
 /// The verified jobs whose models make up a job's initial state.
@@ -71,6 +80,17 @@ impl InitialState {
     pub(in crate::engine) fn from_manifest(manifest: &Manifest) -> Self {
         if manifest.start.is_some() { Self::Awaited(None) } else { Self::Available }
     }
+
+    /// Whether a certified state of `completed` rounds may replace a lost one: it is the same state, or follows every round in
+    /// which the node has taken part. Any other state would make the node repeat a round.
+    pub(super) fn may_be_replaced_by(&self, completed: u32, certificate: &ResultQc) -> bool {
+        match self {
+            Self::Lost { state_hash, last_round } => {
+                certificate.state_hash == *state_hash || completed > *last_round
+            }
+            Self::Available | Self::Awaited(_) => true,
+        }
+    }
 }
 
 /// Returns the earlier jobs whose models an offered job starts from, if the offered job's manifest names any.
@@ -95,9 +115,34 @@ pub(in crate::engine) fn verify_origin(
 }
 
 impl ActiveJob {
-    /// Returns whether the job's initial state has not arrived yet, so that no round can begin.
+    /// Returns whether the job's initial state, or the replacement of a lost state, has not arrived yet, so
+    /// that no round can begin.
     pub(in crate::engine) fn lacks_initial_state(&self) -> bool {
-        matches!(self.initial_state, InitialState::Awaited(_))
+        !matches!(self.initial_state, InitialState::Available)
+    }
+
+    /// Returns the first round in which the node could take part.
+    pub(in crate::engine) fn next_possible_round(&self) -> u32 {
+        match self.initial_state {
+            InitialState::Lost { last_round, .. } => last_round,
+            _ => self.state.completed,
+        }
+    }
+
+    /// Makes a restored job wait for a certified state, because only the `certificate` of its own is left.
+    pub(super) fn await_lost_state(
+        &mut self,
+        certificate: &[u8],
+        ledger: &BudgetLedger,
+    ) -> Result<(), TransferError> {
+        let state_hash = ResultQc::decode_verified(certificate, self.job.roster())?.state_hash;
+        let joined = self.keys.ready.as_ref().and_then(|keys| keys.last_spent());
+        let job = self.hash_hex();
+        let charged = (0..self.plan().rounds).rfind(|round| ledger.is_round_charged(&job, *round));
+        let last_round =
+            joined.map(|(round, _)| round).max(charged).unwrap_or(self.plan().first_round);
+        self.initial_state = InitialState::Lost { state_hash, last_round };
+        Ok(())
     }
 
     /// Records the job that supplies the initial state, as named in an offer.

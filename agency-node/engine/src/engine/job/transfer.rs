@@ -3,7 +3,7 @@
 use tributary_job::Job;
 use tributary_secagg::ResultQc;
 use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
-use tributary_wire::session::{ReportCode, StateChunk};
+use tributary_wire::session::{ReportCode, StateChunk, StateProgress};
 
 use super::ActiveJob;
 use crate::engine::error::TransferError;
@@ -13,6 +13,10 @@ use crate::engine::{Output, StateChange};
 pub(in crate::engine) struct Transfer {
     /// Hash of the job to which the state belongs.
     job: [u8; 32],
+    /// The round that produced the state.
+    round: u32,
+    /// Whether the session in which the last chunk arrived has ended.
+    pub(super) is_interrupted: bool,
     chunk_count: u32,
     next_index: u32,
     bytes: Vec<u8>,
@@ -26,6 +30,11 @@ pub(in crate::engine) struct ReceivedState {
 }
 
 impl Transfer {
+    /// Returns the part that has arrived.
+    pub(in crate::engine) fn progress(&self) -> StateProgress {
+        StateProgress { job: self.job, round: self.round, chunks: self.next_index }
+    }
+
     /// Adds the next chunk, and returns the state once it is complete. The certificate comes first and is verified
     /// before any data is buffered. The job's plan limits the total size of the state, so chunks cannot exhaust memory.
     pub(in crate::engine) fn receive_chunk(
@@ -45,6 +54,8 @@ impl Transfer {
             let (job, count, certificate) = (chunk.job, chunk.count, certificate.clone());
             *current_transfer = Some(Self {
                 job,
+                round: chunk.round,
+                is_interrupted: false,
                 chunk_count: count,
                 next_index: 0,
                 bytes: Vec::new(),
@@ -60,7 +71,7 @@ impl Transfer {
             return Err(TransferError::OutOfOrder(chunk.index));
         }
         transfer.bytes.extend_from_slice(&chunk.data);
-        transfer.next_index += 1;
+        (transfer.next_index, transfer.is_interrupted) = (transfer.next_index + 1, false);
         let completed =
             current_transfer.take_if(|transfer| transfer.next_index >= transfer.chunk_count);
         Ok(completed.map(|completed| ReceivedState {

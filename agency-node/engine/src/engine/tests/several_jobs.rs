@@ -308,7 +308,7 @@ fn reconnect_during_an_attempt_is_allowed_only_while_the_vector_awaits_upload() 
         }
         if node.0 == 0 && federation.engines[0].may_reconnect(true) {
             assert!(matches!(message, ServerMessage::UploadGrant(_)));
-            assert!(hello(&mut federation).resume.unwrap().upload.is_some());
+            assert!(hello(&mut federation).resume.unwrap().attempt.is_some());
             reconnect_opportunities += 1;
         }
     }

@@ -113,6 +113,7 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     if let Some(needs) = work.needs {
         let speed = describe_speed(work.measured_seconds_a_round.is_some());
         lines.push(needs.describe_space());
+        lines.push(work.traffic.describe());
         lines.push(format!("for the declared records {speed}: {}", needs.describe_time()));
     }
     lines

@@ -1,11 +1,14 @@
 //! Receives a release from the aggregator into memory, within limits that the job's manifest sets.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use tokio::sync::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tributary_job::{Job, JobHash};
+use tributary_transport::download::Position;
 use tributary_transport::membership_client;
 use tributary_wire::control::FileChunk;
 use tributary_wire::delivery::{CERTIFICATE, CollectRelease, MANIFEST, STATE};
@@ -53,17 +56,65 @@ pub(super) enum Failure {
 }
 
 impl Download {
-    /// Asks the aggregator for a release.
-    pub(super) async fn fetch(channel: Channel, request: CollectRelease) -> Result<Self, Failure> {
-        let mut client = membership_client(channel);
-        let call = client.collect_release(v1::CollectReleaseRequest::from(request));
-        let mut chunks = within_timeout(call).await?.into_inner();
-        let mut receiver = Receiver::new(request.job);
-        while let Some(chunk) = within_timeout(chunks.message()).await? {
-            let chunk = FileChunk::try_from(chunk).map_err(|e| Failure::rejected(e.into()))?;
-            receiver.push(chunk).map_err(Failure::rejected)?;
+    /// Asks the aggregator for a release, or for the rest of it if an earlier call was interrupted.
+    pub(super) async fn fetch(
+        channel: Channel,
+        request: CollectRelease,
+        interrupted: &InterruptedRelease,
+    ) -> Result<Self, Failure> {
+        let mut kept = interrupted.0.lock().await;
+        kept.take_if(|part| part.request != request);
+        let part = kept.get_or_insert_with(|| Part {
+            request,
+            receiver: Receiver::new(request.job),
+            position: Position::default(),
+        });
+        match part.receive_rest(channel).await {
+            Ok(()) => {}
+            Err(failure @ Failure::Temporary(_)) => return Err(failure),
+            Err(failure) => {
+                *kept = None;
+                return Err(failure);
+            }
         }
-        receiver.finish()
+        kept.take().map_or_else(|| Receiver::new(request.job), |part| part.receiver).finish()
+    }
+}
+
+/// The received part of a release. It outlives the session, which ends a download at any point when its connection breaks.
+#[derive(Clone, Default)]
+pub(in crate::serve) struct InterruptedRelease(Arc<Mutex<Option<Part>>>);
+
+struct Part {
+    request: CollectRelease,
+    receiver: Receiver,
+    position: Position,
+}
+
+impl Part {
+    async fn receive_rest(&mut self, channel: Channel) -> Result<(), Failure> {
+        let mut client = membership_client(channel);
+        let request = self.position.request(v1::CollectReleaseRequest::from(self.request));
+        let call = async {
+            let chunks =
+                client.collect_release(request).await.and_then(|reply| self.position.accept(reply));
+            if chunks.as_ref().is_err_and(|status| status.code() == Code::Aborted) {
+                // The release has changed, so the next call asks for all of it.
+                (self.receiver, self.position) =
+                    (Receiver::new(self.request.job), Position::default());
+            }
+            chunks
+        };
+        let mut chunks = within_timeout(call).await?;
+        while let Some(chunk) = within_timeout(chunks.message()).await? {
+            self.position.advance(&chunk);
+            let chunk = FileChunk::try_from(chunk).map_err(|e| Failure::rejected(e.into()))?;
+            self.receiver.push(chunk).map_err(Failure::rejected)?;
+        }
+        if self.receiver.announced > Some(self.receiver.received as u64) {
+            return Err(Failure::Temporary("the download was interrupted".to_owned()));
+        }
+        Ok(())
     }
 }
 
@@ -124,7 +175,7 @@ impl Receiver {
                 .saturating_add(MAX_DOCUMENT_BYTES + tensors)
         });
         self.received += data.len();
-        self.announced = self.announced.or(total_bytes);
+        self.announced = total_bytes.or(self.announced);
         ensure!(self.received <= limit, "it has more than the {limit} bytes that the job allows");
         self.files.entry(path).or_default().extend(data);
         ensure!(self.files.len() <= MAX_FILES, "it has more than {MAX_FILES} files");

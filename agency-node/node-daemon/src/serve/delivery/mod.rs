@@ -25,6 +25,7 @@ use tributary_secagg::{ResultQc, VerifyingKey};
 use tributary_transport::Backoff;
 use tributary_wire::delivery::CollectRelease;
 
+pub(super) use self::download::InterruptedRelease;
 use self::download::{Download, Failure};
 use crate::config::Config;
 use crate::consent::pins::check_roster;
@@ -34,7 +35,7 @@ use crate::engine::StoredJob;
 use crate::state::audit::Event;
 use crate::state::clock::Clock;
 use crate::state::releases::{Delivery, Receipt, ReleaseStore, verify};
-use crate::state::storage::{Change, Storage};
+use crate::state::storage::{Change, Storage, StorageError};
 
 /// Interval for noticing that a job has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -48,13 +49,14 @@ const LONG_RETRY: Duration = Duration::from_secs(3600);
 
 /// Starts collecting releases over `channel`. Dropping the result stops that, which is safe at any time.
 pub(super) fn start(
-    channel: Channel,
+    (channel, interrupted): (Channel, InterruptedRelease),
     dir: &DataDir,
     config: &Config,
     storage: &Storage,
 ) -> anyhow::Result<JoinSet<()>> {
     let collector = Collector {
         channel,
+        interrupted,
         storage: storage.clone(),
         releases: dir.releases(),
         aggregator: VerifyingKey::from_hex(&config.aggregator_key)?,
@@ -77,6 +79,7 @@ pub(super) fn start(
 
 struct Collector {
     channel: Channel,
+    interrupted: InterruptedRelease,
     storage: Storage,
     releases: ReleaseStore,
     aggregator: VerifyingKey,
@@ -223,12 +226,13 @@ impl Collector {
 
     async fn collect(&mut self, hash: &str) -> Result<(), Failure> {
         let request = self.request(hash).await?;
-        let mut download = Download::fetch(self.channel.clone(), request).await?;
+        let mut download =
+            Download::fetch(self.channel.clone(), request, &self.interrupted).await?;
         self.follow_list().await.map_err(|error| Failure::Temporary(format!("{error:#}")))?;
         if self.storage.accepted_job(hash).await.map_err(anyhow::Error::from)?.is_none() {
             self.check_keys(hash, &download).await?;
         }
-        let stored = self.storage.model(hash).await.map_err(anyhow::Error::from)?;
+        let stored = self.own_job(hash).await?;
         let (releases, aggregator) = (self.releases.clone(), self.aggregator);
         // Hashing and writing a large model takes seconds.
         let verify_and_stage = move || {
@@ -272,6 +276,14 @@ impl Collector {
         ))
     }
 
+    /// Returns what this node has stored of a job. A node whose state file is lost verifies a release as one that missed the last rounds.
+    async fn own_job(&self, hash: &str) -> anyhow::Result<Option<StoredJob>> {
+        match self.storage.model(hash).await {
+            Err(StorageError::StateLost { .. }) => Ok(None),
+            stored => Ok(stored?),
+        }
+    }
+
     async fn request(&self, hash: &str) -> anyhow::Result<CollectRelease> {
         let row = self.storage.accepted_job(hash).await?;
         let certificate = self.storage.state_certificate(hash).await?;
@@ -279,7 +291,11 @@ impl Collector {
             let job = Job::from_canonical(&row.manifest).ok()?;
             Some(ResultQc::decode_verified(&certificate, job.roster()).ok()?.state_hash.0)
         });
-        Ok(CollectRelease { job: <[u8; 32]>::from_hex(hash)?, state_hash })
+        let has_state = self.own_job(hash).await?.is_some();
+        Ok(CollectRelease {
+            job: <[u8; 32]>::from_hex(hash)?,
+            state_hash: state_hash.filter(|_| has_state),
+        })
     }
 
     async fn audit(&self, event: &Event) -> anyhow::Result<()> {

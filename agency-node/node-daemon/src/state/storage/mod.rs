@@ -109,8 +109,8 @@ pub enum StorageError {
     },
     /// The file of a model state is missing, damaged or unreadable.
     #[error(
-        "the model state of job {job} cannot be read from {path}: {error}. Put that file back, or restore a backup \
-         (`tributary node backup restore`)",
+        "the model state of job {job} cannot be read from {path}: {error}. The node fetches the state of a running job \
+         again by itself. For a job that has ended, put that file back, or restore a backup (`tributary node backup restore`)",
         path = path.display()
     )]
     StateLost {

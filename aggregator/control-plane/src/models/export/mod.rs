@@ -269,8 +269,7 @@ async fn build_card(
     let mut card = ModelCard::with_sources(planned_job, state, sums, &sources)?;
     // The cards of older jobs do not need the job log.
     if planned_job.version().states_weight_share() {
-        let share = lineage::mean_weight_share(store, &job.id, planned_job.manifest()).await?;
-        card = card.with_weight_share(planned_job, share);
+        card = lineage::add_participation(store, &job.id, planned_job, card).await?;
         let missing = lineage::missing_targets_warning(store, &job.id, planned_job.manifest());
         card.row_warnings.extend(missing.await?);
     }

@@ -29,7 +29,7 @@ use crate::jobs::{StoredJob, job_names};
 use crate::view::View;
 
 pub use dataset::{DatasetUse, DatasetUses, find_uses};
-pub use participation::{mean_weight_share, missing_targets_warning};
+pub use participation::{add_participation, mean_weight_share, missing_targets_warning};
 pub use requests::{report, report_for_api};
 pub use rounds::last_round;
 

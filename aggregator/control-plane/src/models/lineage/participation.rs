@@ -58,6 +58,21 @@ pub async fn mean_weight_share(
     Ok(card::mean_weight_share(manifest, participation.rounds.len(), rounds_with))
 }
 
+/// Adds to a job's card who took part in its certified rounds.
+///
+/// # Errors
+/// From the store, or if a log line is malformed.
+pub async fn add_participation(
+    store: &Store,
+    id: &str,
+    job: &tributary_job::Job,
+    card: card::ModelCard,
+) -> Result<card::ModelCard, StoreError> {
+    let participation = RoundParticipation::load(store, id, ReadMode::Incremental).await?;
+    let rounds_with = |agency: &str| participation.by_agency.get(agency).map_or(0, Vec::len);
+    Ok(card.with_participation(job, participation.rounds.len(), rounds_with))
+}
+
 /// Loads the warning about the targets whose agencies were missing from a job's certified rounds, if there are any.
 ///
 /// # Errors

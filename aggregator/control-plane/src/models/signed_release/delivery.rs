@@ -5,10 +5,12 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_stream::Stream;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -35,7 +37,7 @@ const MAX_DELIVERIES: usize = 3;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The chunks of a reply.
-pub type Chunks = ReceiverStream<Result<v1::FileChunk, Status>>;
+pub type Chunks = Pin<Box<dyn Stream<Item = Result<v1::FileChunk, Status>> + Send>>;
 
 /// Answers the agencies' requests for releases.
 pub struct Deliveries {
@@ -187,5 +189,5 @@ fn stream(files: FileSender, slot: OwnedSemaphorePermit) -> Chunks {
         }
         drop(slot);
     });
-    ReceiverStream::new(receiver)
+    Box::pin(ReceiverStream::new(receiver))
 }

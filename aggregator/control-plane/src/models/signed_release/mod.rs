@@ -62,6 +62,9 @@ pub async fn files(
     };
     // Use a blocking thread, because hashing a model of gigabytes takes seconds.
     let (hash, files) = tokio::task::spawn_blocking(build_release).await??;
+    // A download can resume only within the files that come before the first one with a timestamp, so the large ones go first.
+    let mut files = Vec::from_iter(files);
+    files.sort_by_key(|(name, content)| (name != MODEL, std::cmp::Reverse(content.len())));
     export::record_export(store, job, &hash, member).await?;
     let mut sender = FileSender::new(store.clone());
     for (name, content) in files {

@@ -63,7 +63,7 @@ impl FileReceiver {
             );
             return Ok(None);
         };
-        self.total = self.total.or(chunk.total_bytes);
+        self.total = chunk.total_bytes.or(self.total);
         self.received += chunk.data.len() as u64;
         if self.last_report.elapsed() >= PROGRESS_INTERVAL {
             say!("{}", progress(self.received, self.total));
@@ -258,7 +258,10 @@ fn progress(received: u64, total: Option<u64>) -> String {
     match total {
         Some(total) => {
             let percent = received.saturating_mul(100) / total.max(1);
-            format!("{} of {} MB ({percent} %)", megabytes(received), megabytes(total))
+            match megabytes(total) {
+                0 => format!("{percent} %"),
+                whole => format!("{} of {whole} MB ({percent} %)", megabytes(received)),
+            }
         }
         None => format!("{} MB", megabytes(received)),
     }
@@ -378,6 +381,6 @@ mod tests {
     fn progress_shows_the_total_when_known() {
         assert_eq!(progress(1_500_000_000, Some(6_000_000_000)), "1500 of 6000 MB (25 %)");
         assert_eq!(progress(1_500_000, None), "1 MB");
-        assert_eq!(progress(0, Some(0)), "0 of 0 MB (0 %)");
+        assert_eq!(progress(0, Some(0)), "0 %");
     }
 }

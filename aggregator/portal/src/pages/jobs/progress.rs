@@ -65,7 +65,10 @@ pub fn section(job: &JobStatus, is_query: bool) -> Markup {
     let mut label = format!("{done} of {total_rounds} rounds are certified");
     let summary = job.summary();
     label.extend(summary.describe_remaining().map(|time| format!("; remaining: {time}")));
-    label.extend(summary.slowest.map(|agency| format!("; slowest agency: {agency}")));
+    label.extend(summary.describe_slowest().map(|agency| format!("; slowest agency: {agency}")));
+    label.extend(
+        summary.describe_missed_rounds().map(|missed| format!("; missed rounds: {missed}")),
+    );
     html! {
         section {
             h2 { "Progress" }

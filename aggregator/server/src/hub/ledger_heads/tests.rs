@@ -14,7 +14,8 @@ use super::Hub;
 use crate::hub::FromSession;
 
 fn hub(store: Store) -> Hub {
-    let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1, max_computing: None };
+    let timeouts =
+        Timeouts { gather: 1, step: 1, train: 1, resume: 1, rejoin: 1, max_computing: None };
     Hub::new(store, Arc::new(Identity::generate().unwrap()), timeouts, Capacity::default())
 }
 

@@ -19,7 +19,8 @@ use crate::hub::FromSession;
 /// Creates a hub whose store has the agency `nih` enrolled.
 async fn hub() -> (tempfile::TempDir, Hub) {
     let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
-    let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1, max_computing: None };
+    let timeouts =
+        Timeouts { gather: 1, step: 1, train: 1, resume: 1, rejoin: 1, max_computing: None };
     let identity = Arc::new(Identity::generate().unwrap());
     (dir, Hub::new(store, identity, timeouts, Capacity::default()))
 }

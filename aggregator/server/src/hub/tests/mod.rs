@@ -301,6 +301,7 @@ fn hub(store: Store, identity: &Arc<Identity>) -> Hub {
         gather: 60_000,
         step: 60_000,
         train: 60_000,
+        resume: 60_000,
         rejoin: 60_000,
         max_computing: None,
     };

@@ -11,6 +11,7 @@ use std::ops::Range;
 use tributary_secagg::{Blob, CHUNK_LANES, Digest, PackedSum, Scratch, Spool};
 
 use super::Job;
+use super::sum_reader::SumReader;
 use crate::model::state::ModelState;
 use crate::model::state::encoding::{hasher, write_floats};
 use crate::plan::attempt::{AttemptKind, Summands};
@@ -145,23 +146,25 @@ impl Job {
         scratch: &Scratch,
     ) -> Result<SpooledState, StepError> {
         let operation = self.next_operation(&state.outline, sum.shape().length)?;
-        let integers = || operation.from_lanes(&sum.unpack());
+        let decode = |index| operation.from_lanes(&sum.piece(index));
+        let reader = SumReader::new(operation, state.outline.completed, &decode);
         let access = match operation.operation.state_access(&self.plan) {
             StateAccess::Coordinates if summands.kind == AttemptKind::Empty => StateAccess::Outline,
             access => access,
         };
         let mut next = match access {
             StateAccess::Whole => {
-                let next = self.apply(&state.load()?, &integers(), summands)?;
+                let next = self.apply_sum(&state.load()?, &reader.into_values(), summands, None)?;
                 return Ok(self.spool(next, scratch));
             }
             StateAccess::Outline => {
-                let outline = self.apply(&state.outline, &integers(), summands)?;
+                let outline =
+                    self.apply_sum(&state.outline, &reader.into_values(), summands, None)?;
                 SpooledState { outline, ..state.clone() }
             }
             StateAccess::Coordinates => {
                 let operation = &operation.for_attempt(summands.kind, summands.survivors);
-                self.apply_training_in_chunks(state, (operation, sum), summands, scratch)?
+                self.apply_training_in_chunks(state, (operation, &reader), summands, scratch)?
             }
         };
         if next.best_evaluation() != state.best_evaluation() {
@@ -177,39 +180,24 @@ impl Job {
     fn apply_training_in_chunks(
         &self,
         state: &SpooledState,
-        (operation, sum): (&OperationPlan, &PackedSum),
+        (operation, sum): (&OperationPlan, &SumReader<'_>),
         summands: Summands,
         scratch: &Scratch,
     ) -> io::Result<SpooledState> {
-        // The counts are the sum's last values, which may lie in different chunks.
-        let mut last = Vec::new();
-        for chunk in sum.pieces().rev().take(2) {
-            last.splice(
-                ..0,
-                operation.decode_range(
-                    &chunk,
-                    chunk.len().saturating_sub(operation.counts_at_end())..chunk.len(),
-                ),
-            );
-        }
-        let round = self.round(operation, &state.outline, &last, summands);
-        let integers = || sum.pieces().map(|chunk| operation.from_lanes(&chunk));
-        let unrotated = training::unrotate(&round, integers().flatten());
+        let round = self.round(operation, &state.outline, sum.counts(), summands);
         let mut outline = state.outline.clone();
-        if !recount::admit(&round, unrotated.as_deref(), &mut outline) {
+        if !recount::admit(&round, None, &mut outline) {
             return Ok(SpooledState { outline, ..state.clone() });
         }
         let spool = |_| scratch.spool(4 * state.parameters);
         let mut spools: Vec<Spool> = state.vectors.iter().map(spool).collect();
-        let (mut chunk, mut sums) = (state.outline.clone(), integers());
+        let (mut chunk, mut sums) = (state.outline.clone(), sum.chunks());
         for first in (0..state.parameters).step_by(CHUNK_LANES) {
             state.read(first..state.parameters.min(first + CHUNK_LANES), &mut chunk)?;
             let mut sum = sums.next().unwrap_or_default();
             // With two lanes per value, a chunk of parameters takes two chunks of the sum.
             sum.extend(sums.by_ref().take(operation.lanes_per_value() - 1).flatten());
-            let unrotated =
-                unrotated.as_ref().map(|unrotated| unrotated.get(first..).unwrap_or_default());
-            training::step(&round, first, sum.iter().copied(), unrotated, &mut chunk);
+            training::step(&round, first, sum.iter().copied(), None, &mut chunk);
             for (values, spool) in chunk.vectors_mut().zip(&mut spools) {
                 write_floats(values, &mut |bytes| spool.push(bytes));
             }

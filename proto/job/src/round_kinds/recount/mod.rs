@@ -25,7 +25,7 @@ const MIN_CHANGE_DEVIATIONS: f64 = 5.0;
 const EVALUATION_DEVIATIONS: f64 = 3.1;
 
 /// Records the round's count in `next`, and returns whether the rest of the sum is to be applied. If not, `next` is
-/// complete. Only the counts at the end of the round's sum are read, unless it is `unrotated`.
+/// complete. Only the counts at the end of the round's sum are read, unless a stored job's sum is `unrotated`.
 pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) -> bool {
     let Round { plan, operation, state, sum, survivors, .. } = *round;
     let Some(planned) = &operation.recount else { return true };

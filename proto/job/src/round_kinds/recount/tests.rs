@@ -32,7 +32,8 @@ fn sum_of(job: &Job, state: &ModelState, units: f64) -> Vec<i64> {
     if let Some(rotation) = operation.rotation(state.completed) {
         rotation.forward(&mut sum);
     }
-    sum.iter().map(|value| (value * operation.scale()).round() as i64).collect()
+    let step = operation.step().unwrap_or(1) as f64;
+    sum.iter().map(|value| (value * operation.scale() / step).round() as i64).collect()
 }
 
 /// Runs a job many times with its planned noise and sampling, and returns the first collapse of each run that has one.

@@ -124,10 +124,8 @@ pub(super) fn check_mechanism(spec: &JobSpec) -> Result<(), &'static str> {
             "mode \"none\" does not support recalibration, which corrects the bias of private training",
         );
     }
-    if training.local.is_some() || privacy.adaptive_clip.is_some() || privacy.compact.is_some() {
-        return Err(
-            "recalibration is not possible with training.local, privacy.adaptive_clip or privacy.compact",
-        );
+    if training.local.is_some() || privacy.adaptive_clip.is_some() {
+        return Err("recalibration is not possible with training.local or privacy.adaptive_clip");
     }
     if spec.evaluation.is_some_and(|evaluation| evaluation.selects_model()) {
         return Err(

@@ -50,14 +50,10 @@ pub(crate) fn check_support(spec: &JobSpec) -> Result<f64, &'static str> {
     // Fairness attribution linearises training in the model's own parameters.
     let has_attribution = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
     let has_own_steps = training.local.is_some() || training.has_second_moment();
-    if has_own_steps
-        || has_attribution
-        || privacy.adaptive_clip.is_some()
-        || privacy.compact.is_some()
-    {
+    if has_own_steps || has_attribution || privacy.adaptive_clip.is_some() {
         return Err(
-            "centring needs the optimiser sgd, and is not possible with training.local, privacy.adaptive_clip, \
-             privacy.compact or fairness.attribution",
+            "centring needs the optimiser sgd, and is not possible with training.local, privacy.adaptive_clip \
+             or fairness.attribution",
         );
     }
     let has_classes =

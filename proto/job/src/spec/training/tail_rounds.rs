@@ -39,6 +39,6 @@ fn check_support(spec: &JobSpec) -> Result<(), &'static str> {
     }
     check_mechanism(spec).map_err(|_| {
         "tail rounds need differential privacy, and are not possible with training.local, privacy.adaptive_clip, \
-         privacy.compact, early stopping or keep = \"best\""
+         early stopping or keep = \"best\""
     })
 }

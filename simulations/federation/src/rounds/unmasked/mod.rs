@@ -333,7 +333,10 @@ impl<'a> Federation<'a> {
         sum: &[i64],
     ) -> Result<RoundEntry, SimulationError> {
         let summands = self.job.job().summands(*kind, survivors.iter().copied());
-        let next = self.apply_sum(sum, summands)?;
+        let lanes = operation.to_lanes(sum);
+        // The narrow lanes of compact encoding may wrap around under an attack, as they would at real nodes.
+        let wrapped = operation.step().map(|_| operation.from_lanes(&lanes));
+        let next = self.apply_sum(wrapped.as_deref().unwrap_or(sum), summands)?;
         if !next.is_finite() {
             let round = self.state.completed;
             let text = format!(
@@ -341,7 +344,7 @@ impl<'a> Federation<'a> {
             );
             return Err(SimulationError::Federation(text));
         }
-        let sum = operation.pack(&operation.to_lanes(sum));
+        let sum = operation.pack(&lanes);
         self.state_hash = next.hash(&self.job.job().hash());
         let names =
             |indices: &[usize]| indices.iter().map(|i| self.agencies[*i].name.clone()).collect();

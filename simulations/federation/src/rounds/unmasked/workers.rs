@@ -180,8 +180,9 @@ impl Worker {
         let requests_no_clipping = inputs.operation.low_bits.is_some()
             && inputs.operation.clip_norm() >= setup.job.encoding_range();
         self.oversized_updates += usize::from(is_clipped && requests_no_clipping);
-        let (agency_count, round, clamp) =
-            (inputs.agencies.len(), inputs.state.completed, inputs.operation.clamp());
+        let (agency_count, round) = (inputs.agencies.len(), inputs.state.completed);
+        // In compact encoding, the vector counts steps.
+        let clamp = inputs.operation.clamp() / inputs.operation.step().unwrap_or(1);
         // Attacks apply only to training rounds.
         if inputs.operation.operation.is_training() {
             setup.conditions.apply_attacks(

@@ -2,13 +2,17 @@
 //! ask for.
 
 use std::fmt;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
+use tributary_launcher::interrupt;
 
 use super::training::{Status, Training, as_researcher, shorten_limits};
 use crate::chaos::draw::ChaosRng;
 use crate::chaos::life::agency::{Edit, Stop};
+
+const SLOW_BYTES_PER_SECOND: u64 = 12_500;
 
 /// An event that can happen at any time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -33,6 +37,10 @@ pub enum Event {
     RestoreAggregator,
     /// The researcher holds the job, one daemon restarts, and the researcher resumes the job.
     HoldAndResume,
+    /// All links carry only 0.1 Mbit/s for two rounds, which no agency may miss.
+    SlowLinks,
+    /// All connections are reset at a random moment of a round, which no agency may miss.
+    ResetLinks,
 }
 
 /// A party with a daemon.
@@ -113,6 +121,15 @@ impl Event {
                 shorten_limits(&training.federation)?;
                 training.federation.start_aggregator()
             }
+            Self::SlowLinks => expect_no_missed_round(training, |training| {
+                training.federation.relay.set_rate(SLOW_BYTES_PER_SECOND);
+                Ok(())
+            }),
+            Self::ResetLinks => expect_no_missed_round(training, |training| {
+                interrupt::sleep(Duration::from_millis(rng.below(1000)))?;
+                training.federation.relay.reset();
+                Ok(())
+            }),
             Self::HoldAndResume => {
                 let restarted = parties(training, rng)[0];
                 hold_and_resume(training, restarted, stop)
@@ -129,6 +146,24 @@ pub(super) fn approve_late(training: &mut Training, rng: &mut ChaosRng) -> Resul
         status.is_held() && status.waiting_for == [name]
     })?;
     training.late_steward = None;
+    Ok(())
+}
+
+/// Disturbs the links, and checks that every agency is in the next two rounds.
+fn expect_no_missed_round(
+    training: &mut Training,
+    disturb: impl FnOnce(&Training) -> Result<()>,
+) -> Result<()> {
+    training.await_everyone()?;
+    let before = training.status()?;
+    disturb(training)?;
+    let after =
+        training.wait_until("two rounds further", |status| status.round >= before.round + 2)?;
+    training.federation.relay.set_rate(0);
+    ensure!(
+        after.missed_rounds == before.missed_rounds,
+        "the links have cost an agency a round: {after:?}"
+    );
     Ok(())
 }
 

@@ -78,6 +78,8 @@ pub(super) struct Status {
     pub(super) pause_reason: Value,
     deferrals: Vec<Deferral>,
     sits_out: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) missed_rounds: BTreeMap<String, u32>,
     /// The remaining fields, for error messages.
     #[serde(flatten)]
     _rest: BTreeMap<String, Value>,

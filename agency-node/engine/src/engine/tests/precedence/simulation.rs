@@ -28,8 +28,14 @@ const JOBS: usize = 3;
 const RANDOM_EVENTS: usize = 150;
 
 /// All timeouts are effectively infinite, except for `step`, which also sets the pause between attempts.
-const TIMEOUTS: Timeouts =
-    Timeouts { gather: 1 << 40, step: 1000, train: 1 << 40, rejoin: 1 << 40, max_computing: None };
+const TIMEOUTS: Timeouts = Timeouts {
+    gather: 1 << 40,
+    step: 1000,
+    train: 1 << 40,
+    resume: 10_000,
+    rejoin: 1 << 40,
+    max_computing: None,
+};
 
 /// The outcome of a job.
 #[derive(Debug, Clone, PartialEq)]
