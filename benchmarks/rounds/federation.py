@@ -168,9 +168,11 @@ class Trainers(Federation):
 
 
 @contextmanager
-def start(programs: Path, folder: Path, agencies: int, workload: Workload) -> Iterator[Trainers]:
+def start(
+    programs: Path, folder: Path, agencies: int, workload: Workload, kind: type[Trainers] = Trainers
+) -> Iterator[Trainers]:
     """Runs a new federation in an empty folder."""
-    federation = Trainers(programs, folder, agencies)
+    federation = kind(programs, folder, agencies)
     federation.card, federation.dataset_options = workload.card, workload.dataset_options
     federation.policy += workload.policy
     try:

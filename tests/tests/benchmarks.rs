@@ -119,8 +119,13 @@ fn count_lines(path: &Path) -> usize {
 #[test]
 fn every_benchmark_has_a_tiny_run() {
     // Other scripts, or the program itself, start these.
-    let started_elsewhere =
-        ["simulations/", "rounds/package_calls.py", "data/inventory.py", "data/shakespeare.py"];
+    let started_elsewhere = [
+        "simulations/",
+        "rounds/package_calls.py",
+        "rounds/flower_links_app.py",
+        "data/inventory.py",
+        "data/shakespeare.py",
+    ];
     let sources = ["benchmarks.rs", "oracles/hard_designs.rs", "oracles/notebook.rs"];
     let tests =
         sources.map(|name| fs::read_to_string(root().join("tests/tests").join(name)).unwrap());
@@ -250,6 +255,13 @@ fn a_private_round_is_measured_at_each_party() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn a_private_round_is_measured_across_links() {
+    let line = "rounds/links.py PROGRAMS --scale 0.05";
+    Scripts::new("python3".into()).run(line, "with a reset in each | 0 of 5");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn processor_times_are_compared_with_an_earlier_release() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     let line = format!(
@@ -298,6 +310,16 @@ fn secure_aggregation_of_flower_is_timed() {
         command.env("FLWR_TELEMETRY_ENABLED", "0").env("RAY_USAGE_STATS_ENABLED", "0");
         scripts.run_in(command, line, "flower");
     }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn rounds_of_flower_are_measured_across_links() {
+    let scripts = Scripts::with_requirements("secagg/requirements.txt", "venv");
+    let mut command = Command::new("unshare");
+    command.args(WITHOUT_NETWORK).arg(&scripts.python);
+    let line = "rounds/flower_links.py --parameters 1000 --rounds 2";
+    scripts.run_in(command, line, "| SecAgg+, SuperLink |");
 }
 
 #[test]
