@@ -14,7 +14,7 @@ fn run(scripts: &[&str]) {
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn named_algorithms_match_pytorch_and_flower() {
-    run(&["experiments/test_algorithms.py"]);
+    run(&["experiments/test_algorithms.py", "experiments/test_pytorch_inputs.py"]);
 }
 
 #[test]

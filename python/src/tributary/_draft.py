@@ -55,6 +55,8 @@ class Draft:
             raise TypeError("text, codes and multilabel are for the built-in models: leave out either them or model")
         if has_module and (own["list_format"] or self._choices["empty_means_none"]):
             raise TypeError("list_format and empty_means_none are for the built-in models: leave out either them or model")
+        if has_module and own["class_weight"] is not None:
+            raise TypeError("class_weight is for the built-in models: give a module a weighted loss, such as nn.CrossEntropyLoss(weight=...)")
         self._program = Program.take(own["model"], None, rest) if has_module else None
         self._bounds = rest.pop("bounds", None) if has_module else None
         self._encoder = rest.pop("base", None) if self._choices["text"] is not None else None

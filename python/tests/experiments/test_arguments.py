@@ -66,6 +66,7 @@ class Checks(unittest.TestCase):
             ({"agencies": 5, "site": "hospital"}, "already say which agency"),
             ({"test": "test.csv", "test_share": 0.1}, "give one of them"),
             ({"clients": 20}, "the closest is agencies"),
+            ({"model": object(), "class_weight": "balanced"}, "class_weight is for the built-in models"),
             ({"epsilom": 1}, "did you mean epsilon"),
         ]:
             with self.subTest(problem), tempfile.TemporaryDirectory() as folder:
@@ -125,6 +126,13 @@ class Data(unittest.TestCase):
             tributary.fit(*blobs(200), rounds=2, no_comparisons=True, settings=settings)
         self.assertIn("about alpha 0.1 per class in Flower", said.getvalue())
 
+    def test_the_card_counts_dropouts_as_missed_rounds_but_not_unsampled_agencies(self):
+        def missed(**arguments):
+            folder = fit(unequal_agencies(), algorithm="fedavg", seed=1, **arguments).run.folder
+            return "Missed rounds" in (folder / "model-card.md").read_text()
+
+        self.assertEqual([missed(agency_dropout=0.3), missed(agencies_per_round=3), missed()], [True, False, False])
+
     def test_the_full_protocol_gives_the_model_of_the_plain_sums(self):
         models = [fit(unequal_agencies(), algorithm="fedyogi", protocol=protocol).run.model.tensors for protocol in ("sums", "full")]
         self.assertEqual(largest_difference(*models), 0)
@@ -175,6 +183,21 @@ class Sweeps(unittest.TestCase):
         )
         self.assertEqual(usual[0], slow[0])
         self.assertGreater(usual[1], slow[1])
+
+    def test_a_huge_grid_is_refused_with_its_size(self):
+        lists = {"local_learning_rate": numpy.linspace(0.01, 1, 100), "local_epochs": range(1, 101), "batch_size": range(1, 101)}
+        with self.assertRaisesRegex(ValueError, "1,000,000 combinations"):
+            sweep(table="absent.csv", target="y", epsilon=None, **lists)
+
+    def test_a_legend_shows_names_as_text(self):
+        class Still:
+            def server_step(self, model, update):
+                return model
+
+        found = sweep(table=blobs(200)[0], target=blobs(200)[1], epsilon=None, rounds=2, strategy={"_first": Still(), "$a_b_c$": Still()})
+        with tempfile.TemporaryDirectory() as folder:
+            legend = found.plot("round", file=Path(folder, "curves.png")).get_legend()
+        self.assertEqual([sum(name in text.get_text() for text in legend.get_texts()) for name in ("_first", "a_b_c")], [1, 1])
 
     def test_partition_names_a_rule_or_the_queue_of_slurm(self):
         scenario = fit(*blobs(300), hidden=[4]).run.folder / "from-python/scenario.toml"

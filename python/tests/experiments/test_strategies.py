@@ -3,6 +3,7 @@
 import json
 import os
 import pickle
+import random
 import subprocess
 import tempfile
 import traceback
@@ -64,6 +65,24 @@ class Methods(unittest.TestCase):
         for strategy in (Step(), Mean()):
             self.assertLess(largest_difference(tensors(fit(unequal_agencies(), strategy=strategy, **SAMPLED)), built_in), 1e-5)
         self.assertGreater(largest_difference(tensors(fit(unequal_agencies(), strategy=Step(0.5), **SAMPLED)), built_in), 0.01)
+
+    def test_the_seed_determines_the_draws_of_each_agency_and_round(self):
+        def draws(seed):
+            seen = []
+
+            class Drawing:
+                def train(self, model, records, state):
+                    seen.extend([numpy.random.rand(), random.random()])
+                    return model
+
+            fit(unequal_agencies(), strategy=Drawing(), rounds=2, seed=seed)
+            return seen
+
+        numpy.random.seed(5)
+        first, again, other = draws(7), draws(7), draws(8)
+        self.assertEqual(first, again)
+        self.assertEqual(len({*first, *other}), 2 * 2 * 2 * len(SIZES))
+        self.assertEqual(numpy.random.rand(), numpy.random.RandomState(5).rand())
 
     def test_the_step_receives_the_noisy_gradient_and_leaves_epsilon_unchanged(self):
         arguments = {"algorithm": "fedsgd", "epsilon": 1, "rounds": 12}

@@ -298,6 +298,32 @@ class Refusals(Case):
         with self.assertWarnsRegex(UserWarning, "not the mean of its records' losses"):
             self.export(shaped(3), torch.rand(1, 3), loss=lambda out, y: dice(out.reshape(1, -1), y.reshape(1, -1)))
 
+    def test_a_metric_must_be_a_mean_over_records(self):
+        def f1(logit, y):
+            chosen = (logit > 0).float()
+            return 2 * (chosen * y).sum() / (chosen.sum() + y.sum() + 1e-8)
+
+        means = {
+            "squared error": functional.mse_loss,
+            "right answers": lambda logit, y: ((logit > 0) == (y > 0.5)).float().sum(),
+            "true positives": lambda logit, y: ((logit > 0) * y).mean(),
+            "dice of each record": dice,
+        }
+        others = {
+            "f1": f1,
+            "recall": lambda logit, y: ((logit > 0) * y).sum() / (y.sum() + 1e-8),
+            "rmse": lambda out, y: functional.mse_loss(out, y).sqrt(),
+            "largest error": lambda out, y: (out - y).abs().amax(),
+            "dice of the batch": lambda out, y: dice(out.reshape(1, -1), y.reshape(1, -1)),
+        }
+        # The second module predicts "no" for all records, so its own F1 is 0 however it is computed.
+        for module in (shaped(1), Applying(lambda h, x: h - 100, 1)):
+            network = self.export(module, torch.rand(1, 1), metrics={name.replace(" ", "_"): (each, 0, 1) for name, each in means.items()})
+            self.assertEqual(len(network.loss["metrics"]), len(means))
+            for name, metric in others.items():
+                with self.subTest(name), self.assertRaisesRegex(tributary.ExportError, "'own' of a batch is not the mean"):
+                    self.export(module, torch.rand(1, 1), metrics={"own": (metric, 0, 1)})
+
     def test_mistakes_are_named(self):
         y = torch.rand(1, 3)
         for message, module, options in (

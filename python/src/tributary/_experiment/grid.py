@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Mapping, MutableMapping, Sequence
 from dataclasses import fields
 from typing import Any
@@ -35,6 +36,8 @@ FILE_KEYS = ("algorithm", "partition", "agencies", "epsilon", "rounds", "learnin
 ADAPTIVE_ALGORITHMS = ("fedadagrad", "fedadam", "fedyogi")
 #: The keys of a ``[[vary]]`` entry that differ from those of the job.
 SHORT_KEYS = {"training.algorithm": "algorithm", "privacy.mode": "mode"}
+#: Each combination is checked before the first run, which takes seconds for this many.
+MAX_COMBINATIONS = 100_000
 
 
 class Grid:
@@ -89,6 +92,8 @@ class Grid:
         """Returns the entries for the arguments ``choice`` of one entry of ``vary``, whose settings are ``own``."""
         lists = {name: _listed(name, choice[name]) for name in (*SELECTORS, *VARIABLE) if name in choice and name != "strategy"}
         lists["strategy"] = self._check_strategies(choice.get("strategy"))
+        if (count := math.prod(map(len, lists.values()))) > MAX_COMBINATIONS:
+            raise ValueError(f"the lists have {count:,} combinations, and a sweep may have at most {MAX_COMBINATIONS:,}: shorten them")
         # A strategy's baseline must have the same algorithm.
         has_strategy = any(lists["strategy"])
         epsilons, selectors = lists.pop("epsilon", None), [lists.pop(name, [None]) for name in SELECTORS]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +18,8 @@ from .._progress import Display
 
 #: The most characters of a partition's key that its agency's name keeps.
 MAX_NAME_LENGTH = 32
+#: What messages call the label of a dataset that has `class_to_idx`.
+FOLDER_LABEL = "the label"
 
 
 @dataclass(frozen=True)
@@ -88,18 +90,35 @@ def pool(data: Any, target: Any, test: Any, for_network: bool) -> Pooled | None:
 
 
 def _check_class_names(tables: Mapping[str, Any]) -> None:
-    """Refuses datasets of Hugging Face in which one number stands for different classes, because only the numbers are read."""
+    """Refuses datasets in which one number stands for different classes, because only the numbers are read."""
     known: dict[tuple[str, int], tuple[str, str]] = {}
     for place, table in tables.items():
-        features = getattr(table, "features", None) if _is_dataset(table) else None
-        for column, feature in features.items() if isinstance(features, Mapping) else ():
-            for number, name in enumerate(getattr(feature, "names", None) or ()):
-                first_name, first_place = known.setdefault((column, number), (name, place))
-                if name != first_name:
-                    raise ValueError(
-                        f"class {number} of {column!r} is {first_name!r} in {first_place}, but {name!r} in {place}: number the "
-                        "classes alike, for example with Dataset.align_labels_with_mapping"
-                    )
+        for column, number, name in _list_classes(table) if _is_dataset(table) else ():
+            first_name, first_place = known.setdefault((column, number), (name, place))
+            if name != first_name:
+                remedy = "by giving all the same class_to_idx" if column == FOLDER_LABEL else "with Dataset.align_labels_with_mapping"
+                raise ValueError(
+                    f"class {number} of {column} is {first_name!r} in {first_place}, but {name!r} in {place}: number the "
+                    f"classes alike, for example {remedy}"
+                )
+
+
+def _list_classes(dataset: Any) -> Iterator[tuple[str, int, str]]:
+    """Yields the column, number and name of each class that a dataset of Hugging Face or torchvision names."""
+    features = getattr(dataset, "features", None)
+    for column, feature in features.items() if isinstance(features, Mapping) else ():
+        yield from ((repr(column), number, name) for number, name in enumerate(getattr(feature, "names", None) or ()))
+    numbers = getattr(dataset, "class_to_idx", None)
+    # A `target_transform` may have made the numbers agree.
+    if isinstance(numbers, Mapping) and getattr(dataset, "target_transform", None) is None:
+        names: dict[int, list[str]] = {}
+        for name, number in numbers.items():
+            names.setdefault(number, []).append(str(name))
+        yield from ((FOLDER_LABEL, number, " or ".join(sorted(merged))) for number, merged in names.items())
+    # These two classes of PyTorch pass on the labels of the datasets that they wrap.
+    kind = type(dataset).__name__
+    for inner in [dataset.dataset] if kind == "Subset" else dataset.datasets if kind == "ConcatDataset" else ():
+        yield from _list_classes(inner)
 
 
 def _find_partitions(data: Any) -> dict[Any, Any] | None:
@@ -117,6 +136,8 @@ def _find_partitions(data: Any) -> dict[Any, Any] | None:
     if not isinstance(data, (Mapping, list, tuple)) or not data:
         return None
     entries = data.values() if isinstance(data, Mapping) else data
+    if any(base.__name__ == "DataLoader" for base in type(next(iter(entries))).__mro__):
+        raise TypeError("a partition is a DataLoader, but the job forms its own batches: pass each loader's .dataset")
     if not all(map(_is_partition, entries)):
         return None
     return dict(data) if isinstance(data, Mapping) else dict(enumerate(data))

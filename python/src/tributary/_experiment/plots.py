@@ -110,4 +110,6 @@ def _plot_means(ax: Axes, table: pandas.DataFrame, x: str, y: str) -> None:
 
 
 def _wrap(name: str) -> str:
-    return textwrap.fill(name, LEGEND_WIDTH, break_on_hyphens=False)
+    """Returns a legend's entry. Matplotlib would hide a name that starts with ``_``, and read one with ``$`` as a formula."""
+    text = textwrap.fill(name, LEGEND_WIDTH, break_on_hyphens=False).replace("$", r"\$")
+    return f" {text}" if text.startswith("_") else text

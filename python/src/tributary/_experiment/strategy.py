@@ -9,8 +9,11 @@ from __future__ import annotations
 import copy
 import inspect
 import math
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
+
+from .seeding import derive_seed, seeded
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -100,6 +103,8 @@ class Session:
         #: The copies of the strategy by agency, and the server's under ``None``.
         self._copies: dict[int | None, Any] = {}
         self._states: dict[int, dict[str, Any]] = {}
+        self._seed: int = begin["seed"]
+        self._calls: Counter[int | None] = Counter()
 
     def answer(self, call: Mapping[str, Any], values: NDArray[Any]) -> tuple[bool, NDArray[Any] | None]:
         """Returns whether to stop the run, and the numbers that the call asks for."""
@@ -108,11 +113,11 @@ class Session:
             return self._report(call), None
         if method == "train":
             agency, records = call["agency"], self._split_records(values[size:], call["records"])
-            returned = self._copy_of(agency).train(self._split(values[:size]), records, self._states.setdefault(agency, {}))
+            returned = self._call(agency, method, self._split(values[:size]), records, self._states.setdefault(agency, {}))
         elif method == "aggregate":
-            returned = self._copy_of(None).aggregate([self._split(each) for each in values.reshape(-1, size)], call["counts"])
+            returned = self._call(None, method, [self._split(each) for each in values.reshape(-1, size)], call["counts"])
         else:
-            returned = self._copy_of(None).server_step(self._split(values[:size]), self._split(values[size:]))
+            returned = self._call(None, method, self._split(values[:size]), self._split(values[size:]))
         return False, self._flatten(method, returned)
 
     def _report(self, call: Mapping[str, Any]) -> bool:
@@ -124,11 +129,14 @@ class Session:
         # A logger may return a count or an object, which must not stop the run.
         return any(isinstance(answer, (bool, numpy.bool_)) and bool(answer) for answer in answers)
 
-    def _copy_of(self, party: int | None) -> Any:
+    def _call(self, party: int | None, method: str, *arguments: Any) -> Any:
+        """Calls a method of an agency's or the server's copy, with a seed of its own."""
         assert self._strategy is not None
         if party not in self._copies:
             self._copies[party] = self._strategy.make_copy()
-        return self._copies[party]
+        self._calls[party] += 1
+        with seeded(derive_seed(self._seed, party, self._calls[party])):
+            return getattr(self._copies[party], method)(*arguments)
 
     def _split(self, values: NDArray[Any]) -> dict[str, NDArray[Any]]:
         """A model or an update as named arrays."""

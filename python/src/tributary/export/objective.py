@@ -122,9 +122,9 @@ class Objective:
                 return prediction, mean_of(score(prediction, *compared))
             raise
 
-    def made_up(self) -> list[Tensor]:
+    def made_up(self, seed: int = 1) -> list[Tensor]:
         """Returns records within the example's range, or between 0 and 1 where the example is constant."""
-        generator, records = torch.Generator().manual_seed(1), []
+        generator, records = torch.Generator().manual_seed(seed), []
         for value in self.columns.values():
             shape, numbers = (RECORDS, *value.shape[1:]), value[value.isfinite()]
             if value.is_floating_point():

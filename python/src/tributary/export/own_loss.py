@@ -31,6 +31,7 @@ from .steps import Value
 from .substitutes import FixedDraws
 from .trace import Program, training
 from .trials import coupling
+from .trials.averaging import check_metrics_are_means
 from .trials.rehearsal import check_repeatable, rehearse
 
 #: A metric's function and its bounds.
@@ -65,6 +66,7 @@ def exported_with_loss(
     with unchanged(module):
         alone = [coupling.run(objective, loss, record) for record in each]
     coupling.check_records_are_separate(objective, loss)
+    check_metrics_are_means(objective, {name: metric[0] for name, metric in metrics.items()}, alone)
 
     to, scores = MaskedSteps([tuple(value.shape) for value in each[0]], []), [loss, *(metric[0] for metric in metrics.values())]
     # Nodes switch dropout off themselves, so the steps of training usually serve for evaluation too.
