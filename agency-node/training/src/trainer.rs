@@ -164,7 +164,7 @@ pub trait Trainer: Send {
     ///
     /// # Errors
     /// As [`Trainer::clipped_gradient_sum`], and [`TrainerError::NonFinite`] if any record has a gradient that is not
-    /// finite: without clipping, such a gradient indicates a diverged model, not an invalid record.
+    /// finite.
     fn gradient_sum(
         &mut self,
         parameters: &[f32],

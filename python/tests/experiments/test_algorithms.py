@@ -62,7 +62,7 @@ def reference(algorithm, module, agencies, cohorts, loss=functional.cross_entrop
         return scaffold(module, agencies, cohorts)
     server = {
         "fedprox": flower.FedProx(proximal_mu=MU),
-        "fedavgm": flower.FedAvgM(server_momentum=0.5, initial_parameters=ndarrays_to_parameters(model)),
+        "fedavgm": flower.FedAvgM(server_momentum=0.9, initial_parameters=ndarrays_to_parameters(model)),
     }.get(algorithm, flower.FedAvg())
     first, second = [0.0] * len(model), [0.01**2] * len(model)
     epochs, rate = (1, 0.3) if algorithm == "fedsgd" else (EPOCHS, rate)
@@ -75,7 +75,7 @@ def reference(algorithm, module, agencies, cohorts, loss=functional.cross_entrop
             continue
         # Algorithm 2 of Reddi et al. 2021.
         for at, delta in enumerate([new - old for new, old in zip(mean, model)]):
-            first[at] = 0.9 * first[at] + 0.1 * delta
+            first[at] = delta if algorithm == "fedadagrad" else 0.9 * first[at] + 0.1 * delta
             second[at] = {
                 "fedadagrad": second[at] + delta**2,
                 "fedyogi": second[at] - 0.01 * delta**2 * numpy.sign(second[at] - delta**2),

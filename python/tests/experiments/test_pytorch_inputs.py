@@ -1,7 +1,8 @@
-"""PyTorch's datasets, loaders and random generator in an experiment. Needs torch."""
+"""PyTorch's datasets, loaders, random generator and non-finite outputs in an experiment. Needs torch."""
 
 import unittest
 
+import numpy
 import torch
 from torch import nn
 from torch.utils import data
@@ -15,6 +16,36 @@ class Folder(data.TensorDataset):
     def __init__(self, *classes):
         super().__init__(*map(torch.tensor, blobs(60, classes=len(classes))))
         self.class_to_idx = {name: at for at, name in enumerate(classes)}
+
+
+class Logarithmic(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.layer = nn.Linear(6, 4)
+
+    def forward(self, x):
+        return self.layer(x.log())
+
+
+class BadRecords(unittest.TestCase):
+    def test_a_record_without_a_finite_gradient_costs_only_itself(self):
+        clean = [(numpy.exp(x), y) for x, y in (blobs(100, seed) for seed in range(3))]
+        spoiled = [(numpy.vstack([x, numpy.zeros((1, 6), "float32")]), numpy.append(y, 0)) for x, y in clean]
+        arguments = {"model": Logarithmic(), "test": clean[0], "bounds": {"x": (0, 60)}, "algorithm": "fedavg", "batch_size": "full"}
+        expected, found = fit(clean, **arguments), fit(spoiled, **arguments)
+        torch.testing.assert_close(found.module.layer.weight, expected.module.layer.weight, atol=1e-4, rtol=0)
+        self.assertIn("15 gradients or model updates were not finite", str(found.run.summary))
+
+    def test_failed_predictions_count_in_the_accuracy(self):
+        (x, y), (inputs, labels) = blobs(300), blobs(100, 1)
+        inputs = numpy.exp(inputs)
+        inputs[::2, :2] = 0
+        fitted = fit(numpy.exp(x), y, test=(inputs, labels), model=Logarithmic(), bounds={"x": (0, 60)}, algorithm="fedavg", seed=1)
+        outputs = fitted.module(torch.tensor(inputs))
+        are_right = outputs.argmax(1).numpy() == labels
+        least = (are_right & outputs.isfinite().all(1).numpy()).mean()
+        self.assertTrue(least - 1e-6 <= fitted.run.summary["test_accuracy"] <= are_right.mean() + 1e-6)
+        self.assertIn("not finite for 50 of the 100 test records", str(fitted.run.summary["warnings"]))
 
 
 class Inputs(unittest.TestCase):

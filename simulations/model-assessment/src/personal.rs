@@ -75,6 +75,7 @@ pub fn average_evaluations(evaluations: &[Evaluation]) -> Evaluation {
         accuracy: mean(&|evaluation| evaluation.accuracy),
         log_loss: mean(&|evaluation| evaluation.log_loss),
         own_metrics: std::array::from_fn(|at| mean(&|evaluation| evaluation.own_metrics[at])),
+        failed_predictions: evaluations.iter().map(|each| each.failed_predictions).sum(),
         errors: mean(&|evaluation| Some(evaluation.errors?.absolute)).map(|absolute| {
             RegressionErrors {
                 absolute,
@@ -96,6 +97,7 @@ mod tests {
             records,
             auc,
             own_metrics: Default::default(),
+            failed_predictions: 0,
             accuracy: Some(accuracy),
             log_loss: Some(1.0),
             errors: None,

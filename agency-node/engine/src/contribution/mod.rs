@@ -165,10 +165,10 @@ pub(crate) fn compute_vector(
         round,
         rng: &mut *rng,
     };
-    let LocalSum { sum, non_finite, rows, client_state } =
+    let LocalSum { sum, non_finite, has_diverged, rows, client_state } =
         for_operation(operation.operation).sum(&mut input)?;
     let (scale, rotation) = (operation.scale_at(state), operation.rotation(state.completed));
-    let is_clipped = operation.local.is_some() && non_finite == 0 && sum.is_mostly_clipped();
+    let is_clipped = operation.local.is_some() && !has_diverged && sum.is_mostly_clipped();
     let quantised = sum.quantise(&operation.mechanism.encoding(), scale, rotation, rng);
     let mut integers = match noise {
         Some(noise) => noise.add_to(quantised)?,

@@ -7,7 +7,9 @@ use tributary_job::Measurement;
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
 use tributary_training::TrainerError;
-use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
+use tributary_training::local::{
+    Correction, LocalTraining, Optimiser, Source, Trained, train_skipping,
+};
 use tributary_training::positions::Positions;
 
 use super::gradients::{draw_chunks, sum_chunks};
@@ -91,7 +93,7 @@ fn thin_sample(input: &mut RoundInput<'_>, sample: &[u32]) -> Result<Vec<u32>, C
 }
 
 /// Returns the update of the shared parameters from local training, clipped as one vector, and the new personalised
-/// parameters. If the model diverges, the update is exactly zero and the personalised parameters are unchanged.
+/// parameters. Records without a finite gradient are left out. If the model diverges, the update is exactly zero and the personalised parameters are unchanged.
 fn local_update(
     input: &mut RoundInput<'_>,
     local: &LocalSpec,
@@ -111,21 +113,21 @@ fn local_update(
         seed: input.rng.next_u64(),
         proximal: local.proximal,
     };
-    let sources = [Source { dataset: data, rows }];
+    let source = Source { dataset: data, rows };
     let shift = variates.map(scaffold::ControlVariates::shift);
     let correction = variates.zip(shift.as_deref());
     let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
-    let (norm, start) = (&state.normalisation, full_parameters.to_vec());
+    let (norm, start) = (&state.normalisation, full_parameters);
     let trained = match input.custom_training {
-        Some(train) => train(&start, Source { dataset: data, rows }),
-        None => train_corrected(input.trainer, &sources, norm, start, &settings, correction),
+        Some(train) => train(start, source).map(|parameters| Trained { parameters, skipped: 0 }),
+        None => train_skipping(input.trainer, source, norm, start, &settings, correction),
     };
-    let trained_parameters = match trained {
-        Ok(trained_parameters) => trained_parameters,
+    let Trained { parameters: trained_parameters, skipped } = match trained {
+        Ok(trained) => trained,
         Err(TrainerError::NonFinite) => {
             let diverged = vec![f64::NAN; state.parameters.len()];
             let (sum, _) = BoundedSum::from_agency_update(diverged, clip_norm);
-            return Ok(LocalSum { non_finite: 1, ..sum.into() });
+            return Ok(LocalSum { non_finite: 1, has_diverged: true, ..sum.into() });
         }
         Err(other) => return Err(other.into()),
     };
@@ -145,7 +147,8 @@ fn local_update(
     let sum = sum.scaled(weight.unwrap_or(1.0));
     let client_state =
         client_state.filter(|client_state| finite && client_state.iter().all(|v| v.is_finite()));
-    Ok(LocalSum { non_finite: usize::from(!finite), client_state, ..sum.into() })
+    let non_finite = skipped + usize::from(!finite);
+    Ok(LocalSum { non_finite, has_diverged: !finite, client_state, ..sum.into() })
 }
 
 #[cfg(test)]

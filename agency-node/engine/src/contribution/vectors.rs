@@ -50,6 +50,8 @@ pub(crate) struct LocalSum {
     pub(super) sum: BoundedSum,
     /// Number of privacy units whose contribution is not finite and is replaced by zero.
     pub(super) non_finite: usize,
+    /// Whether local training has diverged, so that the update is zero.
+    pub(super) has_diverged: bool,
     /// Row counts of the gradient computation; see [`NoisyVector::rows`].
     pub(super) rows: ComputedRows,
     /// The personalised tensors after local training.
@@ -58,7 +60,13 @@ pub(crate) struct LocalSum {
 
 impl From<BoundedSum> for LocalSum {
     fn from(sum: BoundedSum) -> Self {
-        Self { sum, non_finite: 0, rows: ComputedRows::default(), client_state: None }
+        Self {
+            sum,
+            non_finite: 0,
+            has_diverged: false,
+            rows: ComputedRows::default(),
+            client_state: None,
+        }
     }
 }
 

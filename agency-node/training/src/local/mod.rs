@@ -5,6 +5,7 @@
 //! leaves an agency. Training is deterministic for a given seed and trainer.
 
 mod encoded;
+mod skipping;
 mod steps;
 pub mod validated;
 
@@ -17,6 +18,7 @@ use crate::trainer::{Trainer, TrainerError};
 use steps::{ShuffledBatches, gather};
 
 pub use crate::selected_units::Source;
+pub use skipping::{Trained, train_skipping};
 
 /// Maximum number of rows whose features are copied into the trainer's input buffer at once.
 const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
@@ -81,7 +83,7 @@ pub fn train(
 ///
 /// # Errors
 /// As [`train`].
-pub fn train_corrected(
+fn train_corrected(
     trainer: &mut dyn Trainer,
     sources: &[Source<'_>],
     norm: &Normalisation,

@@ -2,6 +2,8 @@
 //!
 //! Results on an agency's records are sensitive. The caller adds the noise.
 
+use std::collections::BTreeSet;
+
 use tributary_data::Dataset;
 use tributary_job::Normalisation;
 use tributary_job::evaluation::NetworkScoring;
@@ -10,7 +12,7 @@ use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use super::units::sum_scored_units;
 use crate::batch::Rows;
-use crate::trainer::{NetworkValues, Trainer, TrainerError};
+use crate::trainer::{NetworkValues, TokenLosses, Trainer, TrainerError};
 
 /// Maximum number of input values in one call.
 const VALUES_PER_CALL: usize = 1 << 22;
@@ -100,11 +102,31 @@ impl AppliedNetwork<'_> {
         Ok(scoring.candidates(&output))
     }
 
-    /// Returns the mean of each of the network's own metrics over the `rows` that have a finite loss, as evaluation rounds do. Other models
+    /// Returns those of the rows without a loss for which the network gives no usable output. The others lack their targets.
+    pub(super) fn find_failed<'a>(
+        &mut self,
+        losses: impl Iterator<Item = (&'a u32, &'a TokenLosses)>,
+    ) -> Result<BTreeSet<u32>, TrainerError> {
+        let rows = Vec::from_iter(losses.filter(|(_, loss)| loss.tokens == 0).map(|(row, _)| *row));
+        if rows.is_empty() || self.data.is_language_model() {
+            return Ok(BTreeSet::new());
+        }
+        let outputs = self.values(&rows, self.data.input_width(), NetworkValues::Outputs)?;
+        // Minus infinity is an ordinary logit of an impossible class.
+        let has_failed = |output: &[f32]| {
+            output.iter().any(|value| value.is_nan() || *value == f32::INFINITY)
+                || !output.iter().any(|value| value.is_finite())
+        };
+        let by_row = rows.iter().zip(outputs.chunks((outputs.len() / rows.len()).max(1)));
+        Ok(by_row.filter(|(_, output)| has_failed(output)).map(|(row, _)| *row).collect())
+    }
+
+    /// Returns the mean of each of the network's own metrics over the `rows` that have a finite loss or have `failed`. Other models
     /// have none.
     pub(super) fn own_metrics(
         &mut self,
         rows: &[u32],
+        failed: &BTreeSet<u32>,
     ) -> Result<[Option<f64>; MAX_METRICS], TrainerError> {
         let count = self.trainer.own_metric_count();
         if count == 0 || rows.is_empty() {
@@ -112,8 +134,14 @@ impl AppliedNetwork<'_> {
         }
         // A row's scores are its loss and then its metrics.
         let mut scores = self.values(rows, self.data.input_width(), NetworkValues::Scores(&[]))?;
-        for row in scores.chunks_exact_mut(1 + count).filter(|row| !row[0].is_finite()) {
-            row.fill(f32::NAN);
+        for (row, scores) in rows.iter().zip(scores.chunks_exact_mut(1 + count)) {
+            if failed.contains(row) {
+                // As in PyTorch, a metric that has no value for a failed prediction has no mean.
+                let undefined = scores.iter_mut().filter(|score| score.is_nan());
+                undefined.for_each(|score| *score = f32::INFINITY);
+            } else if !scores[0].is_finite() {
+                scores.fill(f32::NAN);
+            }
         }
         let means = column_means(&scores, 1 + count);
         Ok(std::array::from_fn(|index| means.get(1 + index).copied()))

@@ -135,7 +135,9 @@ impl Scores {
         })?;
         let mut network =
             AppliedNetwork { trainer, parameters, data: dataset, normalisation: norm };
-        scores.whole.own_metrics = network.own_metrics(rows)?;
+        let failed = network.find_failed(losses.iter())?;
+        scores.whole.own_metrics = network.own_metrics(rows, &failed)?;
+        scores.whole.failed_predictions = failed.len();
         Ok(scores)
     }
 

@@ -69,7 +69,7 @@ impl Outcome {
         let skipped = (self.skipped_gradients > 0).then(|| {
             format!(
                 "{} gradients or model updates were not finite and were skipped, so the model learned nothing from their \
-                 records. Look for a root, logarithm, division or `std` of a value that can be 0, and add a small number to \
+                 records. Look for a class without an output, or for a root, logarithm, division or `std` of a value that can be 0, and add a small number to \
                  that value; or lower the learning rate",
                 self.skipped_gradients
             )

@@ -276,6 +276,7 @@ fn compute_results(
     }
     summary.warnings.extend(card::missing_targets_warning(&replayed));
     summary.warnings.extend(task.job.first_rows_warning());
+    summary.warnings.extend(final_evaluation.failed_predictions_warning());
     summary
         .warnings
         .extend(adapted::is_inherited_by(&replayed.job).then(|| adapted::WARNING.to_owned()));

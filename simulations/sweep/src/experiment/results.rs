@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
 use tributary_job::evaluation::{OWN_LOSS, SQUARED_ERROR};
+use tributary_render::escape_markdown;
 
 use super::plan::{Cell, TrainingMethod};
 use super::vary::{self, strip_settings};
@@ -477,11 +478,14 @@ pub fn settings(runs: &[Run]) -> BTreeSet<&str> {
     names.filter(|name| COLUMNS.split(',').all(|column| column != *name)).collect()
 }
 
-/// A table in Markdown.
+/// Renders a table in Markdown. Its cells stay text, because users name strategies and agencies.
 fn table(header: &[&str], lines: &[Vec<String>]) -> String {
-    let mut out = format!("| {} |\n|{}\n", header.join(" | "), "---|".repeat(header.len()));
-    lines.iter().for_each(|line| out += &format!("| {} |\n", line.join(" | ")));
-    out
+    fn line(cells: &[impl AsRef<str>]) -> String {
+        let cells: Vec<_> = cells.iter().map(|cell| escape_markdown(cell.as_ref())).collect();
+        format!("| {} |\n", cells.join(" | "))
+    }
+    let body: String = lines.iter().map(|cells| line(cells)).collect();
+    format!("{}|{}\n{body}", line(header), "---|".repeat(header.len()))
 }
 
 /// Returns the mean and the sample standard deviation (with divisor n - 1).
@@ -495,6 +499,12 @@ pub fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_in_a_table_stay_text() {
+        let text = table(&["method"], &[vec!["top-k|sign <b>".to_owned()]]);
+        assert_eq!(text, "| method |\n|---|\n| top-k\\|sign &lt;b> |\n");
+    }
 
     #[test]
     fn agency_missing_from_one_configuration_keeps_its_values_in_the_right_columns() {

@@ -39,6 +39,8 @@ pub struct Evaluation {
     pub errors: Option<RegressionErrors>,
     /// The means of a custom network's own metrics, in the order of [`ModelSpec::own_metric_names`].
     pub own_metrics: [Option<f64>; MAX_METRICS],
+    /// The number of records for which a custom network's output is not finite. They count in its metrics, but not in its loss.
+    pub failed_predictions: usize,
 }
 
 impl Evaluation {
@@ -60,6 +62,18 @@ impl Evaluation {
             Some((name.to_owned(), mean.filter(|mean| mean.is_finite())?))
         };
         named.filter_map(finite).collect()
+    }
+
+    /// Returns a warning if the model has no usable output for some test records.
+    pub fn failed_predictions_warning(&self) -> Option<String> {
+        (self.failed_predictions > 0).then(|| {
+            format!(
+                "the model's output is not finite for {} of the {} test records. They count in the metrics as they would in \
+                 PyTorch, but the test loss covers only the other records. Look for a root, logarithm or division of an input \
+                 that can be 0",
+                self.failed_predictions, self.records
+            )
+        })
     }
 
     /// Returns the accuracy, which for a custom network is its own metric of that name.
@@ -191,9 +205,14 @@ pub fn evaluate_in_parts(
         let windows =
             measure_windows(trainer, parameters, (dataset, rows), normalisation, progress)?;
         let losses = windows.iter().map(|(_, losses)| losses);
-        let own_metrics = AppliedNetwork { trainer, parameters, data: dataset, normalisation }
-            .own_metrics(rows)?;
-        return Ok(Evaluation { own_metrics, ..Evaluation::from_token_losses(dataset, losses) });
+        let mut network = AppliedNetwork { trainer, parameters, data: dataset, normalisation };
+        let failed = network.find_failed(windows.iter().map(|(row, losses)| (row, losses)))?;
+        let (own_metrics, failed_predictions) = (network.own_metrics(rows, &failed)?, failed.len());
+        return Ok(Evaluation {
+            own_metrics,
+            failed_predictions,
+            ..Evaluation::from_token_losses(dataset, losses)
+        });
     }
     if dataset.has_numeric_label() {
         return numeric_targets::evaluate(trainer, parameters, dataset, rows, normalisation);
