@@ -128,7 +128,7 @@ class Data(unittest.TestCase):
 
     def test_the_card_counts_dropouts_as_missed_rounds_but_not_unsampled_agencies(self):
         def missed(**arguments):
-            folder = fit(unequal_agencies(), algorithm="fedavg", seed=1, **arguments).run.folder
+            folder = fit(unequal_agencies(), algorithm="fedavg", seed=1, settings={"card.name_agencies": True}, **arguments).run.folder
             return "Missed rounds" in (folder / "model-card.md").read_text()
 
         self.assertEqual([missed(agency_dropout=0.3), missed(agencies_per_round=3), missed()], [True, False, False])

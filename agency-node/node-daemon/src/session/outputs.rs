@@ -79,7 +79,7 @@ fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
         Output::Note(text) => tracing::info!("{text}"),
         Output::SkippedGradients(count) => tracing::warn!(
             "{count} records or persons had a non-finite gradient in this round, so the model learned nothing from them. \
-             Nobody outside this agency is told"
+             The node does not report this to anybody"
         ),
         Output::Send(_) | Output::Upload { .. } => {}
     }

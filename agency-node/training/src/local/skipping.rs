@@ -10,6 +10,9 @@ use super::{Correction, LocalTraining, Source, rows_in_memory, train_corrected};
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Trainer, TrainerError};
 
+/// The number of evenly spaced rows that decide whether most records lack a finite gradient.
+const SAMPLED_ROWS: usize = 32;
+
 /// The result of [`train_skipping`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Trained {
@@ -55,20 +58,29 @@ fn find_usable_rows(
     parameters: &[f32],
 ) -> Result<Vec<u32>, TrainerError> {
     let (sources, records) = ([source], Vec::from_iter(source.rows.iter().map(|row| (0, *row))));
-    let mut pending = Vec::from_iter(records.chunks(rows_in_memory(&sources)).rev());
-    let (mut usable, mut skipped) = (Vec::new(), 0);
     let (mut rows, mut inputs, mut labels) = (Vec::new(), Vec::new(), Vec::new());
-    while let Some(part) = pending.pop() {
+    let mut is_finite = |part: &[(u32, u32)]| {
         gather(&sources, norm, part, (&mut rows, &mut inputs, &mut labels));
         let batch = Batch::new(Rows::new(&inputs, inputs.len() / part.len())?, &labels)?;
         match trainer.gradient_sum(parameters, &batch) {
-            Ok(_) => usable.extend(part.iter().map(|(_, row)| row)),
-            Err(TrainerError::NonFinite) if part.len() > 1 => {
-                let (first, second) = part.split_at(part.len() / 2);
-                pending.extend([second, first]);
-            }
-            Err(TrainerError::NonFinite) if 2 * (skipped + 1) <= records.len() => skipped += 1,
-            Err(other) => return Err(other),
+            Err(TrainerError::NonFinite) => Ok(false),
+            other => other.map(|_| true),
+        }
+    };
+    // With a diverged model, halving would compute every row many times.
+    let sample = records.chunks(1).step_by(records.len().div_ceil(SAMPLED_ROWS).max(1));
+    let verdicts = sample.map(&mut is_finite).collect::<Result<Vec<bool>, _>>()?;
+    if 2 * verdicts.iter().filter(|is_usable| **is_usable).count() < verdicts.len() {
+        return Err(TrainerError::NonFinite);
+    }
+    let mut pending = Vec::from_iter(records.chunks(rows_in_memory(&sources)).rev());
+    let mut usable = Vec::new();
+    while let Some(part) = pending.pop() {
+        if is_finite(part)? {
+            usable.extend(part.iter().map(|(_, row)| row));
+        } else if part.len() > 1 {
+            let (first, second) = part.split_at(part.len() / 2);
+            pending.extend([second, first]);
         }
     }
     Ok(usable)

@@ -102,12 +102,16 @@ impl AppliedNetwork<'_> {
         Ok(scoring.candidates(&output))
     }
 
-    /// Returns those of the rows without a loss for which the network gives no usable output. The others lack their targets.
+    /// Returns those of the rows without a finite loss for which the network gives no usable output. The others lack their targets.
     pub(super) fn find_failed<'a>(
         &mut self,
         losses: impl Iterator<Item = (&'a u32, &'a TokenLosses)>,
     ) -> Result<BTreeSet<u32>, TrainerError> {
-        let rows = Vec::from_iter(losses.filter(|(_, loss)| loss.tokens == 0).map(|(row, _)| *row));
+        // Only custom networks skip rows or have metrics. An infinite loss shows in the mean loss, but not in the metrics.
+        let has_metrics = self.trainer.own_metric_count() > 0;
+        let unscored =
+            losses.filter(|(_, loss)| loss.tokens == 0 || (has_metrics && !loss.nats.is_finite()));
+        let rows = Vec::from_iter(unscored.map(|(row, _)| *row));
         if rows.is_empty() || self.data.is_language_model() {
             return Ok(BTreeSet::new());
         }

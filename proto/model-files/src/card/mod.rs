@@ -244,7 +244,7 @@ pub struct Silos {
     /// See [`mean_weight_share`]; absent before manifest version 17.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mean_weight_share: Option<f64>,
-    /// The agencies whose vectors are missing from rounds; absent before manifest version 19.
+    /// The named agencies whose vectors are missing from rounds; absent before manifest version 19.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missed_rounds: Vec<MissedRounds>,
 }

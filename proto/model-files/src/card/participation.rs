@@ -39,17 +39,15 @@ pub fn mean_weight_share(
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MissedRounds {
-    /// The agency's name, if the card names its agencies.
-    pub agency: Option<String>,
+    /// The agency's name.
+    pub agency: String,
     /// The number of those rounds.
     pub rounds: usize,
 }
 
 /// Lists the agencies that have missed rounds, if there are any.
 pub(super) fn describe_missed_rounds(missed: &[MissedRounds]) -> Option<String> {
-    let describe = |entry: &MissedRounds| {
-        format!("{} by {}", entry.rounds, entry.agency.as_deref().unwrap_or("one agency"))
-    };
+    let describe = |entry: &MissedRounds| format!("{} by {}", entry.rounds, entry.agency);
     let mut list: Vec<_> = missed.iter().take(MAX_LISTED).map(describe).collect();
     if missed.len() > MAX_LISTED {
         list.push(format!("and no more by any of {} others", missed.len() - MAX_LISTED));
@@ -108,7 +106,7 @@ pub fn missing_targets_warning(
 }
 
 impl ModelCard {
-    /// Adds the job's [`mean_weight_share`] and the rounds that each agency has missed, unless its parties may have
+    /// Adds the job's [`mean_weight_share`] and the rounds that each named agency has missed, unless its parties may have
     /// software that cannot read them. `rounds_with` gives the number of the `rounds` sums that include an agency.
     #[must_use]
     pub fn with_participation(
@@ -119,14 +117,13 @@ impl ModelCard {
     ) -> Self {
         let share = mean_weight_share(job.manifest(), rounds, &rounds_with);
         self.silos.mean_weight_share = share.filter(|_| job.version().states_weight_share());
+        // A card that names no agency has only the share. With the rounds too, it would reveal the absent agency's size.
         if job.version().states_missed_rounds() {
-            let is_named = !self.silos.named.is_empty();
-            let all = job.manifest().roster.iter().map(|entry| MissedRounds {
-                agency: is_named.then(|| entry.agency.clone()),
-                rounds: rounds.saturating_sub(rounds_with(&entry.agency)),
+            let all = self.silos.named.iter().map(|(agency, _)| MissedRounds {
+                agency: agency.clone(),
+                rounds: rounds.saturating_sub(rounds_with(agency)),
             });
             self.silos.missed_rounds = all.filter(|missed| missed.rounds > 0).collect();
-            // The roster's order could identify unnamed agencies.
             self.silos.missed_rounds.sort_by_key(|missed| Reverse(missed.rounds));
         }
         self

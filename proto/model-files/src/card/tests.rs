@@ -390,10 +390,8 @@ fn cards_from_version_17_on_weight_participation_by_declared_records() {
 }
 
 #[test]
-fn a_card_counts_missed_rounds_and_names_an_agency_only_if_the_job_says_so() {
-    for (name_agencies, expected) in
-        [(false, "8 by one agency, 1 by one agency."), (true, "8 by south, 1 by north.")]
-    {
+fn a_card_lists_missed_rounds_only_if_it_names_its_agencies() {
+    for name_agencies in [false, true] {
         let mut manifest = manifest(JOB);
         manifest.spec.card.get_or_insert_default().name_agencies = name_agencies;
         let job = Job::new(manifest).unwrap();
@@ -404,7 +402,8 @@ fn a_card_counts_missed_rounds_and_names_an_agency_only_if_the_job_says_so() {
         };
         let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
         let text = card.with_participation(&job, 10, rounds_with).to_string();
-        assert!(text.contains(&format!("Missed rounds: {expected}")), "{text}");
+        assert_eq!(text.contains("Missed rounds"), name_agencies, "{text}");
+        assert_eq!(text.contains("8 by south, 1 by north."), name_agencies, "{text}");
     }
 }
 

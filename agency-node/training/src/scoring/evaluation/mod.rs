@@ -39,7 +39,7 @@ pub struct Evaluation {
     pub errors: Option<RegressionErrors>,
     /// The means of a custom network's own metrics, in the order of [`ModelSpec::own_metric_names`].
     pub own_metrics: [Option<f64>; MAX_METRICS],
-    /// The number of records for which a custom network's output is not finite. They count in its metrics, but not in its loss.
+    /// The number of records for which a custom network's output is not finite. They count in its metrics.
     pub failed_predictions: usize,
 }
 
@@ -69,7 +69,7 @@ impl Evaluation {
         (self.failed_predictions > 0).then(|| {
             format!(
                 "the model's output is not finite for {} of the {} test records. They count in the metrics as they would in \
-                 PyTorch, but the test loss covers only the other records. Look for a root, logarithm or division of an input \
+                 PyTorch, and the test loss omits those whose loss is NaN. Look for a root, logarithm or division of an input \
                  that can be 0",
                 self.failed_predictions, self.records
             )
