@@ -303,7 +303,7 @@ mod tests {
         assert!(Config::parse(&metrics).unwrap().metrics.unwrap().ip().is_loopback());
         let with_same_address = metrics.replace("127.0.0.1:9443", "0.0.0.0:7443");
         assert!(Config::parse(&with_same_address).unwrap_err().contains("must differ from listen"));
-        assert!(Config::parse(&sample.replace("uploads = 4", "uploads = 0")).is_err());
+        assert!(Config::parse(&sample.replace("# uploads = 16", "uploads = 0")).is_err());
         assert!(Config::parse(&sample.replace("step_seconds = 30", "step_seconds = 0")).is_err());
         let lifetime = sample.replace("\"30d\"", "\"30 days\"");
         // The error message gives "36h" as an example of a valid lifetime.
