@@ -201,7 +201,7 @@ class Federation:
         self.address = f"127.0.0.1:{self.ports['aggregator']}"
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.card = CARD
-        self.dataset_options: tuple[object, ...] = ("--no-person",)
+        self.dataset_options: tuple[object, ...] = ()
         # Those name other daemons of the person at this machine.
         others = ("TRIBUTARY_AGGREGATOR_DIR", "TRIBUTARY_NODE_DIR")
         self.environment = {key: value for key, value in os.environ.items() if key not in others}
@@ -233,7 +233,11 @@ class Federation:
         settings = self.folder / name / "node.toml"
         metrics = f'metrics = "127.0.0.1:{self.ports[name]}"\n'
         settings.write_text(metrics + settings.read_text())
-        self.call("agency-node", "dataset", "add", *here, *dataset, "--path", data, "--epsilon-limit", 20, *self.dataset_options)
+        add, options = ("agency-node", "dataset", "add"), self.dataset_options
+        # The compared release may not know this option.
+        if "person" not in options and "--no-person" in self.call(*add, "--help")[0]:
+            options += ("--no-person",)
+        self.call(*add, *here, *dataset, "--path", data, "--epsilon-limit", 20, *options)
         self.call("agency-node", "dataset", "card", *here, *dataset, "--set", "card.toml")
 
     def towards(self, token: Path) -> tuple[object, ...]:

@@ -64,7 +64,7 @@ class Workload:
     #: The job's model, data, privacy and, as its last section, training without the number of rounds.
     sections: str
     #: Further options of `dataset add`.
-    dataset_options: tuple[object, ...] = ("--no-person",)
+    dataset_options: tuple[object, ...] = ()
     card: str = CARD
     #: Further sections of the policy.
     policy: str = ""

@@ -98,7 +98,7 @@ def train(programs: Path, agencies: int, width: int, rounds: int) -> Iterator[Li
         ours.write_table(["label", "p0"], ([row % 2, row % 256] for row in range(RECORDS)), workload.table)
         sections = workload.sections.replace("sampling_rate = 0.01", f"sampling_rate = {SAMPLING_RATE}")
         sections = sections.replace("epsilon = 4.0", f"epsilon = {EPSILON}")
-        workload = replace(workload, dataset_options=("--no-person", "--declared-records", RECORDS))
+        workload = replace(workload, dataset_options=("--declared-records", RECORDS))
         with federation.start(programs, folder, agencies, workload, Linked) as parties:
             assert isinstance(parties, Linked)
             parties.await_checks()

@@ -59,7 +59,7 @@ def write_perceptron(folder: Path, width: int) -> Workload:
     ours.write_table(["label", "p0"], ([row % 2, row] for row in range(200)), table)
     sections = PERCEPTRON.format(width=width) + PRIVATE_TRAINING.format(mode="record", rate=0.01)
     card = CARD_HEAD + '[columns]\nlabel.category.values = ["0", "1"]\n'
-    return Workload(table, sections, ("--no-person", "--declared-records", 200), card)
+    return Workload(table, sections, ("--declared-records", 200), card)
 
 
 def write_simulation(folder: Path, records: int) -> Path:
