@@ -102,7 +102,8 @@ def train(programs: Path, agencies: int, width: int, rounds: int) -> Iterator[Li
         with federation.start(programs, folder, agencies, workload, Linked) as parties:
             assert isinstance(parties, Linked)
             parties.await_checks()
-            parties.submit(f"{sections}\nrounds = {rounds}\n")
+            # The recount takes a part of the noise, and earlier releases have other defaults for it.
+            parties.submit(f"{sections}\nrecount = false\nrounds = {rounds}\n")
             parties.await_round()
             yield parties
 
@@ -151,8 +152,8 @@ def measure_links(programs: Path, options: argparse.Namespace) -> Iterator[Cell]
 
 def measure_resets(programs: Path, options: argparse.Namespace) -> Iterator[Cell]:
     rounds, generator = max(round(100 * options.scale), 3), random.Random(1)
-    # The statistics round and two more begin the job, and measure the duration of a round.
-    with train(programs, AGENCIES[0], workloads.choose_width(round(1_000_000 * options.scale)), rounds + 2) as parties:
+    # Three more rounds begin the job and measure the duration of a round.
+    with train(programs, AGENCIES[0], workloads.choose_width(round(1_000_000 * options.scale)), rounds + 3) as parties:
         parties.shape(ROUND_TRIP, MEGABITS)
         start, end = mark_rounds(parties, 1)
         resets = 0

@@ -32,6 +32,7 @@ optimiser = "sgd"
 
 PERCEPTRON = """
 [data]
+row_account = false
 label = {{ column = "label", positive = "1", negative = "0" }}
 features = [{{ kind = "block", prefix = "p", count = 1, min = 0, max = 255 }}]
 [model]
