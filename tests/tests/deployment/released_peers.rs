@@ -187,7 +187,8 @@ impl Mixed {
     fn finish(&self, id: &str, version: u32) -> Evidence {
         self.ask(NEW, &format!("job status {id} --wait")).ok();
         let evidence = self.evidence(id, version);
-        self.ask(NEW, &format!("model release {id} --out {id}-release")).ok();
+        // An operator may fetch the release whoever has submitted the job.
+        self.run(NEW, &format!("model release {id} --out {id}-release --data-dir central")).ok();
         let verify = format!("model verify {id}-release --roster {} --evidence {id}", self.roster);
         self.run(NEW, &verify).ok();
         evidence
@@ -336,4 +337,22 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
         mixed.stop(directory);
         mixed.run(OLD, &format!("{command} --data-dir {directory}")).refused(&["newer version"]);
     }
+}
+
+#[test]
+#[ignore = "slow: it needs the programs of release 0.9.0"]
+fn a_released_run_with_compact_encoding_verifies() {
+    let Some(mixed) = Mixed::start(OLD, &[OLD; 3]) else { return };
+    std::fs::write(mixed.folder.path().join("pooled.csv"), tributary_tests::table::table(1, 2000))
+        .unwrap();
+    let settings = "--set privacy.compact.resolution=4 --set training.rounds=10";
+    mixed
+        .run(
+            OLD,
+            &format!("new pooled.csv --target y --family mlp --epsilon 4 {settings} --out compact"),
+        )
+        .ok();
+    mixed.run(OLD, "run compact/scenario.toml --out run --no-comparisons --protocol full").ok();
+    assert!(mixed.read("run/privacy-statement.json").contains("\"compact\""));
+    assert!(mixed.run(NEW, "model verify run").ok().contains("All checks passed"));
 }
