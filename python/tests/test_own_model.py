@@ -332,8 +332,11 @@ class OwnModel(unittest.TestCase):
     def test_an_output_without_labels_is_named(self):
         y = (self.x[:, :3] > 0).astype("float32")
         y[:, 2] = numpy.nan
-        with self.assertWarnsRegex(Warning, r"the target y\[2\] has no label in any training record"):
-            model = tributary.fit(self.x, y, model=nn.Linear(4, 3), loss=nn.BCEWithLogitsLoss(), **QUICK)
+        arguments = {"model": nn.Linear(4, 3), "loss": nn.BCEWithLogitsLoss(), **QUICK}
+        with self.assertRaisesRegex(tributary.SimulationError, r"the target y\[2\] has no label in any training record"):
+            tributary.fit(self.x, y, **arguments)
+        with self.assertWarnsRegex(Warning, "UNRELIABLE"):
+            model = tributary.fit(self.x, y, show_withheld=True, **arguments)
         self.assertEqual([(each["name"], each["labels"]) for each in model.run.summary["targets"]], [("y[0]", 480), ("y[1]", 480), ("y[2]", 0)])
 
     def test_a_large_embedding_with_computed_indices_trains_only_the_rows_that_are_read(self):

@@ -25,6 +25,7 @@ from scientific.test_export_losses import (
 )
 
 RECORDS, ROUNDS, RATE = 30, 3, 0.5
+PLAIN_DESCENT = {"optimiser": "sgd", "momentum": 0.0, "learning_rate": RATE, "final_learning_rate": RATE}
 
 
 class Updates(unittest.TestCase):
@@ -55,7 +56,7 @@ class Updates(unittest.TestCase):
                 "model": network.to_dict(),
                 "data": {"features": features},
                 "privacy": {"mode": "none", "clip_norm": clip},
-                "training": {"rounds": ROUNDS, "learning_rate": RATE, "weight_decay": decay},
+                "training": {"rounds": ROUNDS, "weight_decay": decay, **PLAIN_DESCENT},
             }
             scenario = {"job": job, "seed": 1, "partition": partition}
             run = tributary.simulate(scenario, Path(folder, "run"), progress=False, no_comparisons=True)
