@@ -187,7 +187,7 @@ impl Mixed {
     fn finish(&self, id: &str, version: u32) -> Evidence {
         self.ask(NEW, &format!("job status {id} --wait")).ok();
         let evidence = self.evidence(id, version);
-        // An operator may fetch the release whoever has submitted the job.
+        // The operator fetches the release, because a researcher may fetch only those of their own jobs.
         self.run(NEW, &format!("model release {id} --out {id}-release --data-dir central")).ok();
         let verify = format!("model verify {id}-release --roster {} --evidence {id}", self.roster);
         self.run(NEW, &verify).ok();
@@ -320,6 +320,7 @@ fn a_job_that_the_upgrade_interrupts_finishes_at_its_planned_epsilon() {
     let before = mixed.evidence(&interrupted, OLD_MANIFEST);
     let continuation = mixed.ask(NEW, &format!("job continue {interrupted}")).last_line();
     let after = mixed.finish(&continuation, NEW_MANIFEST);
+    mixed.ask(NEW, &format!("model release {continuation} --out researchers-release")).ok();
     assert_eq!(after.first.parameters, before.state.parameters);
     assert_eq!(before.rounds.len() + after.rounds.len(), before.job.plan().rounds as usize);
     let noise = |evidence: &Evidence| evidence.job.plan().privacy.clone().unwrap().main.release;
