@@ -34,6 +34,7 @@ fn run(file: &Path, out: &Path, task: Option<&str>) -> Option<String> {
 
 fn try_run(file: &Path, out: &Path, task: Option<&str>) -> Result<Option<String>, SimulationError> {
     let options = Options {
+        show_withheld: false,
         file: file.to_owned(),
         out: out.to_owned(),
         seeds: Some(2),

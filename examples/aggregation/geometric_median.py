@@ -4,7 +4,7 @@ import numpy
 import tributary
 from matplotlib import pyplot
 from sklearn.datasets import load_digits
-from torch import manual_seed, nn
+from torch import nn
 
 Arrays = dict[str, numpy.ndarray]
 
@@ -19,9 +19,11 @@ class GeometricMedian:
         return {name: numpy.average([each[name] for each in updates], axis=0, weights=weights) for name in updates[0]}
 
 
+def network() -> nn.Module:
+    return nn.Sequential(nn.Linear(64, 32), nn.ReLU(), nn.Linear(32, 10))
+
+
 x, y = load_digits(return_X_y=True)
-manual_seed(0)
-network = nn.Sequential(nn.Linear(64, 32), nn.ReLU(), nn.Linear(32, 10))
 results = tributary.sweep(
     table=x / 16, target=y, model=network, agencies=20,
     algorithm="fedavg", strategy=[None, GeometricMedian()], local_epochs=2, epsilon=None, rounds=20, seeds=3,

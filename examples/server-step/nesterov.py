@@ -4,7 +4,7 @@ import tributary
 from matplotlib import pyplot
 from numpy import ndarray
 from sklearn.datasets import load_digits
-from torch import manual_seed, nn
+from torch import nn
 
 Arrays = dict[str, ndarray]
 
@@ -21,9 +21,11 @@ class Nesterov:
         return model
 
 
+def network() -> nn.Module:
+    return nn.Sequential(nn.Linear(64, 32), nn.ReLU(), nn.Linear(32, 10))
+
+
 x, y = load_digits(return_X_y=True)
-manual_seed(0)
-network = nn.Sequential(nn.Linear(64, 32), nn.ReLU(), nn.Linear(32, 10))
 results = tributary.sweep(
     table=x / 16, target=y, model=network, agencies=20, partition="dirichlet", alpha=0.5,
     algorithm="fedavg", strategy=[None, Nesterov()], local_epochs=1, epsilon=None, rounds=20, seeds=3,

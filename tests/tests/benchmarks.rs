@@ -348,6 +348,13 @@ fn the_transformers_trainer_is_compared_with_peft_and_opacus() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn ordinary_modules_are_compared_with_plain_loops() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    scripts.run("training/ordinary_pytorch.py --records 32 --rounds 1", "| lora | ");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn custom_networks_are_compared_with_opacus() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     scripts.run("training/networks.py --records 300 --seeds 1 --rounds 1", "| U-Net | Dice | 0.");

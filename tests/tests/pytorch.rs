@@ -19,6 +19,22 @@ fn named_algorithms_match_pytorch_and_flower() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn ordinary_pytorch_matches_plain_loops() {
+    run(&["experiments/test_pytorch_figures.py", "experiments/test_ordinary_pytorch.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn cross_silo_experiments_match_plain_loops() {
+    run(&[
+        "experiments/test_sweep_cells.py",
+        "experiments/test_recent_methods.py",
+        "experiments/test_flamby.py",
+    ]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn custom_model_guide_produces_a_learning_curve() {
     run(&["test_own_model.py"]);
 }

@@ -16,6 +16,7 @@ mod error;
 mod explainable;
 pub mod generation;
 pub mod local;
+pub mod module;
 pub mod numerics;
 pub mod positions;
 pub mod remote;

@@ -17,6 +17,7 @@ use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
 use crate::decoding::Decoding;
 pub use crate::error::TrainerError;
+use crate::module::{ModuleScoring, ModuleTraining};
 use crate::selected_units::SelectedUnits;
 
 /// Maximum number of token windows that [`Trainer::batched_window_losses`] may compute together.
@@ -122,6 +123,16 @@ pub trait Trainer: Send {
     /// A process fails the trial.
     fn require_trial(&mut self, _trial: &Arc<dyn Trial>) -> Result<Option<f64>, TrainerError> {
         Ok(None)
+    }
+
+    /// Returns the researcher's module, if it trains in place of this trainer.
+    fn module_training(&mut self) -> Option<&mut dyn ModuleTraining> {
+        None
+    }
+
+    /// Returns the researcher's module, if it computes the loss and metrics of test sets in place of this trainer.
+    fn module_scoring(&mut self) -> Option<&mut dyn ModuleScoring> {
+        None
     }
 
     /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] are supported.

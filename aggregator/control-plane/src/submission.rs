@@ -552,8 +552,8 @@ pub fn provisional_plan(spec: &JobSpec, continues_job: bool) -> Result<Plan, Ope
                 .to_owned(),
         ));
     }
-    if let Some(strategy) = &spec.training.strategy {
-        return Err(OperationError::Invalid(strategy.refusal().to_string()));
+    if let Some(refusal) = spec.refusal_at_nodes() {
+        return Err(OperationError::Invalid(refusal.to_string()));
     }
     Plan::expected(spec, &vec![PLACEHOLDER_RECORDS; spec.agencies.len()], continues_job).map_err(
         |e| OperationError::Invalid(format!("the job cannot run with these settings: {e}")),

@@ -360,9 +360,9 @@ impl RoundReplay<'_> {
         }
         let applied = self.job.apply_without_step(self.state, &sum, summands);
         let (mut next, gradient) = applied.map_err(|e| e.to_string())?;
-        if let Some(gradient) = gradient {
+        if gradient.is_some() {
             next.parameters = self.run.read_step(entry.round).map_err(|e| e.to_string())?;
-            if next.parameters.len() != gradient.len() {
+            if next.parameters.len() != self.state.parameters.len() {
                 return Err("the stored model does not have the job's number of parameters".into());
             }
         }

@@ -181,7 +181,8 @@ impl Limits {
                 add("agency_effects", "per-agency model terms are not allowed".to_owned());
             }
         }
-        let local_epochs = spec.training.local.map_or(0, |local| local.epochs);
+        let local_epochs =
+            spec.training.local.map_or(0, |local| local.passes_over(plan.main().max_records));
         for (key, quantity, needed, allowed) in [
             (
                 "max_rounds",

@@ -164,10 +164,8 @@ impl Manifest {
         {
             return Err(ManifestError::Start(format!("must be the model of job {job}")));
         }
-        if let Some(strategy) =
-            self.spec.training.strategy.as_ref().filter(|_| !self.is_simulated())
-        {
-            return Err(strategy.refusal().into());
+        if let Some(refusal) = self.spec.refusal_at_nodes().filter(|_| !self.is_simulated()) {
+            return Err(refusal.into());
         }
         if self.spec.defaults.is_some() {
             return Err(SpecError::new("defaults", "must be resolved into settings").into());

@@ -26,6 +26,7 @@ use.
 from typing import TYPE_CHECKING, Any
 
 from ._arrays import write_table
+from ._experiment.run_session import Context
 from ._messages import SimulatedPrivacyWarning, TributaryWarning
 from ._program import SimulationError
 from .adapting import Adapted, adapt
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
 # Without the estimators, so that `from tributary import *` works where scikit-learn is not installed.
 __all__ = [
     "Adapted",
+    "Context",
     "ExportError",
     "Federation",
     "FederationError",

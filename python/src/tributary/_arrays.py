@@ -10,7 +10,7 @@ import json
 import math
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +40,14 @@ class ArrayColumn:
     fill_values: tuple[float, ...] = ()
     #: The names that stand for the numbers from 0, if the column holds named classes.
     classes: tuple[str, ...] = ()
+    #: Whether some values are missing, or ``None`` if the records have not been read.
+    has_gaps: bool | None = field(default=None, compare=False, repr=False)
+
+
+def has_other_scale(bounds: tuple[float, float], known: tuple[float, float]) -> bool:
+    """Whether a column's bounds lie so far from the known ones that its unit is probably another."""
+    (low, high), (known_low, known_high) = bounds, known
+    return high <= known_low or low >= known_high or max(known_low - low, high - known_high) > known_high - known_low
 
 
 def has_arrays(data: Any) -> bool:
@@ -89,10 +97,21 @@ def write_table(
     Raises:
         ValueError: If a record has another shape than the first or is too large, or an array is pickled or not real.
     """
+    return write_covering(data, Path(path), columns, dict(bounds or {}), missing, {})
+
+
+def write_covering(
+    data: Any,
+    path: Path,
+    columns: Sequence[str] | None,
+    bounds: Mapping[str, tuple[float, float]],
+    missing: Mapping[str, Sequence[float]] | None,
+    others: Mapping[str, ArrayColumn],
+) -> dict[str, ArrayColumn]:
+    """As ``write_table``. Bounds that are read from the records also cover the ``others``, unless those are on another scale."""
     import pyarrow
     import pyarrow.parquet
 
-    path, bounds = Path(path), dict(bounds or {})
     batches = _dataset_batches(data, columns) if _is_dataset(data) else _table_batches(_columns(data))
     first = next(batches, None)
     if not first:
@@ -109,8 +128,9 @@ def write_table(
         with pyarrow.parquet.ParquetWriter(unfinished, table.schema, write_statistics=False) as writer:
             for each in itertools.chain([table], tables):
                 writer.write_table(each)
+            widened = [name for name in others if name in encoders and name not in bounds and encoders[name].cover(others[name])]
             found = {name: encoder.describe(bounds.get(name)) for name, encoder in encoders.items() if encoder.dtype}
-            writer.add_key_value_metadata({"tributary.card": _card(found, bounds)})
+            writer.add_key_value_metadata({"tributary.card": _card(found, bounds, widened)})
         unfinished.replace(path)
     finally:
         unfinished.unlink(missing_ok=True)
@@ -123,6 +143,8 @@ class _Encoder:
     def __init__(self, name: str, values: Any, fill_values: Sequence[float]) -> None:
         self.name, self.rows, self.fill_values = name, 0, fill_values
         self.low, self.high = math.inf, -math.inf
+        #: The number of elements that are not missing.
+        self.present = 0
         example = _first_array(values)
         self.shape: tuple[int, ...] = () if example is None else example.shape
         #: The type of the numbers; empty for other columns, and until the first batch of single values.
@@ -138,7 +160,16 @@ class _Encoder:
 
     def describe(self, bounds: tuple[float, float] | None) -> ArrayColumn:
         low, high = bounds or ((self.low, self.high) if self.low <= self.high else (0.0, 1.0))
-        return ArrayColumn(self.shape, float(low), float(high if high > low else low + max(abs(low), 1.0)), self.dtype, tuple(self.fill_values))
+        high, has_gaps = high if high > low else low + max(abs(low), 1.0), self.present < self.rows * math.prod(self.shape)
+        return ArrayColumn(self.shape, float(low), float(high), self.dtype, tuple(self.fill_values), has_gaps=has_gaps)
+
+    def cover(self, other: ArrayColumn) -> bool:
+        """Widens the range to that of another column, unless that has another scale. Returns whether the range has changed."""
+        is_wider = self.low < self.high and (other.min < self.low or other.max > self.high)
+        if not is_wider or has_other_scale((other.min, other.max), (self.low, self.high)):
+            return False
+        self.low, self.high = min(self.low, other.min), max(self.high, other.max)
+        return True
 
     def _find_fill_values(self, numbers: Any) -> Any:
         """Compares in single precision, as the programs do."""
@@ -196,18 +227,19 @@ class _Encoder:
         import numpy
 
         finite = numbers[numpy.isfinite(numbers)] if numbers.dtype.kind == "f" else numbers
+        self.present += finite.size
         if finite.size:
             self.low, self.high = min(self.low, float(finite.min())), max(self.high, float(finite.max()))
 
 
-def _card(found: Mapping[str, ArrayColumn], bounds: Mapping[str, Any]) -> str:
-    """Describes the arrays, and the numbers with public bounds. The programs propose the other columns."""
-    lines = ["from_records = true"] * any(column.shape and name not in bounds for name, column in found.items())
+def _card(found: Mapping[str, ArrayColumn], bounds: Mapping[str, Any], widened: Sequence[str]) -> str:
+    """Describes the arrays, and the numbers with public or ``widened`` bounds. The programs propose the other columns."""
+    lines = ["from_records = true"] * any((column.shape or name in widened) and name not in bounds for name, column in found.items())
     for name, column in found.items():
         key, limits = f"columns.{json.dumps(name, ensure_ascii=False)}", f"min = {column.min!r}, max = {column.max!r}"
         if column.shape:
             lines.append(f"{key}.array = {{ shape = {list(column.shape)}, {limits} }}")
-        elif name in bounds:
+        elif name in bounds or name in widened:
             lines.append(f"{key}.number = {{ {limits} }}")
         if markers := sorted({repr(float(value)) for value in column.fill_values if math.isfinite(value)}):
             lines.append(f"{key}.missing = {json.dumps(markers)}")
@@ -276,6 +308,11 @@ def _dataset_batches(dataset: Any, names: Sequence[str] | None) -> Iterator[dict
 
 def _named(item: Any, names: Sequence[str] | None) -> dict[str, Any]:
     """A dataset's record by column. Its arrays are copied, because a dataset may reuse them for the next record."""
+    return {name: _to_numpy(cell).copy() if _is_array(cell) else cell for name, cell in name_cells(item, names).items()}
+
+
+def name_cells(item: Any, names: Sequence[str] | None) -> dict[str, Any]:
+    """Returns the parts of a dataset's record by column."""
     item = item._asdict() if hasattr(item, "_asdict") else item
     if not isinstance(item, Mapping):
         cells = item if isinstance(item, (tuple, list)) else [item]
@@ -283,7 +320,7 @@ def _named(item: Any, names: Sequence[str] | None) -> dict[str, Any]:
         if len(names) != len(cells):
             raise ValueError(f"a record has {len(cells)} parts: name them with `columns`, or return a dictionary")
         item = dict(zip(names, cells))
-    return {name_of(name): _to_numpy(cell).copy() if _is_array(cell) else cell for name, cell in item.items()}
+    return {name_of(name): cell for name, cell in item.items()}
 
 
 def _records_per_batch(columns: Mapping[str, Any]) -> int:

@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _network_data, _settings, _training
-from ._arrays import _is_dataset, scalar_columns
+from ._arrays import ArrayColumn, _is_dataset, scalar_columns
 from ._cards import card_path
 from ._experiment import partitions
-from ._frames import cell_text, is_missing, timedelta_options, write_csv
+from ._experiment.datasets import Datasets
+from ._experiment.seeding import derive_seed, seeded
+from ._frames import cell_text, column_of, is_missing, timedelta_options, write_csv
 from ._given import Given
-from ._networks import Program
+from ._networks import DEFAULT_SEED, Program, builds_module
 from ._scenario import GIVEN
+from ._simulated_module import Simulation
 from .run import check_options
+
+if TYPE_CHECKING:
+    from ._experiment.module.local import LocalModule
 
 #: The arguments that name a column with a role, or give its values.
 ROLES = ("target", "duration", "site", "person", "exposure")
@@ -38,11 +45,18 @@ class Draft:
     """The checked arguments of one call. Nothing is read or written before ``write``."""
 
     def __init__(
-        self, arguments: Mapping[str, Any], caller: Callable[..., Any], command: str, implies_network: bool, also_known: Iterable[str] = ()
+        self,
+        arguments: Mapping[str, Any],
+        caller: Callable[..., Any],
+        command: str,
+        implies_network: bool,
+        also_known: Iterable[str] = (),
+        seeds: Sequence[int] = (),
     ) -> None:
         """``arguments`` are those of ``fit``, and may include options of ``command``, which will run the job.
 
-        ``implies_network`` says that the training needs gradients, so that the default model is a perceptron.
+        ``implies_network`` says that the training needs gradients, so that the default model is a perceptron. ``seeds`` are those
+        of a sweep, each of which gets its own module if ``model`` is a function.
         """
         rest = {name: value for name, value in arguments.items() if name not in CALLERS_OWN}
         self._roles, self._formats, self._choices, own = (
@@ -57,7 +71,14 @@ class Draft:
             raise TypeError("list_format and empty_means_none are for the built-in models: leave out either them or model")
         if has_module and own["class_weight"] is not None:
             raise TypeError("class_weight is for the built-in models: give a module a weighted loss, such as nn.CrossEntropyLoss(weight=...)")
-        self._program = Program.take(own["model"], None, rest) if has_module else None
+        self._seed_settings = _settings.for_seed(own["random_state"] if own["seed"] is None else own["seed"])
+        stated_seed = dict(_settings.flatten(own["settings"] or {})).get("seed")
+        self._seeds = [*seeds] or [self._seed_settings.get("seed", DEFAULT_SEED) if stated_seed is None else stated_seed]
+        self._arguments = dict(rest)
+        self._program = Program.take(own["model"], None, rest, self._seeds[0], is_simulated=True) if has_module else None
+        #: After ``write``, the module of each seed or one for all, and the file of each seed's network if they differ.
+        self.modules: list[LocalModule] = []
+        self.networks: dict[str, Path] = {}
         self._bounds = rest.pop("bounds", None) if has_module else None
         self._encoder = rest.pop("base", None) if self._choices["text"] is not None else None
         #: The settings that the arguments stand for, and the options of the command.
@@ -70,7 +91,11 @@ class Draft:
         wants_perceptron = implies_network or self.changes.get("model.hidden") is not None
         if own["family"] is None and not has_module and self._roles["duration"] is None and wants_perceptron:
             own["family"] = "mlp"
-        self._agencies = self._read_partitions()
+        self._datasets: Datasets | None = None
+        #: The agency of each test record, if every agency has its own test set.
+        self.test_sites: list[str] | None = None
+        with self._reading():
+            self._agencies = self._read_partitions()
         if self._roles["target"] is None and not has_module:
             raise TypeError("fit needs a target, unless model is a self-supervised network")
         if own["test"] is not None and self.changes.get("partition.test_share") is not None:
@@ -78,7 +103,9 @@ class Draft:
         #: Whether the data say which agency has each record.
         self.has_sites = self._roles["site"] is not None
 
-    def write(self, out: Path, epsilon: Any, changes: Mapping[str, Any]) -> tuple[Given, Program | None, tuple[dict[str, Any], ...]]:
+    def write(
+        self, out: Path, epsilon: Any, changes: Mapping[str, Any], simulation: Simulation
+    ) -> tuple[Given, Program | None, tuple[dict[str, Any], ...]]:
         """Writes the files into the results folder, with these settings, and shows the decisions about the table.
 
         Returns the table, the network's program if there is one, and those decisions.
@@ -86,16 +113,19 @@ class Draft:
         own, formats, folder = self._own, self._formats, out / GIVEN
         table, network, test = own["table"], None, None
         if self._program:
-            table, network, test = self._write_network(self._program, folder)
+            table, network, test = self._write_network(self._program, folder, simulation)
+            # In a sweep, each run states its own privacy, and those that this module cannot have are skipped.
+            epsilon = None if self.modules[0].network.python and "privacy.mode" not in changes else epsilon
         given = Given(table, self._roles)
         if given.columns and (formats["delimiter"] or formats["encoding"]):
             raise TypeError("delimiter and encoding describe a file, and this table is in memory: leave them out")
         if given.columns and any(formats[name] is not None for name in FILE_PARTS):
             raise TypeError(f"{', '.join(FILE_PARTS)} describe a file, and this table is in memory: leave them out")
         if own["test"] is not None and not self._program:
-            test = _write_test(own["test"], given, folder / "test.csv", formats["encoding"])
+            test = _write_test(own["test"], self.test_sites, given, folder / "test.csv", formats["encoding"])
         settings = {
-            **_settings.for_seed(own["random_state"] if own["seed"] is None else own["seed"]),
+            **self._seed_settings,
+            **({"partition.keep_row_numbers": True} if self._reads_anew(simulation) else {}),
             **_weights(given, own["class_weight"]),
             **({"partition.test": str(test.absolute())} if test else {}),
             # The draft would merge small sites, but every partition is an agency.
@@ -123,6 +153,13 @@ class Draft:
             decisions = [each for each in decisions if each["column"] != given.roles["site"]]
         return given, self._program, _training.show_decisions(decisions, bool(self.options.get("verbose")))
 
+    def _reading(self) -> AbstractContextManager[None]:
+        """Lets the seed determine the values that a dataset with random transforms gives when it is first read."""
+        return seeded(derive_seed("table", self._seeds[0])) if self._program else nullcontext()
+
+    def _reads_anew(self, simulation: Simulation) -> bool:
+        return any(module.datasets and (module.training_reason or simulation.has_own_training) for module in self.modules)
+
     def _read_partitions(self) -> list[str] | None:
         """Separates a test set from the table and joins its partitions. Returns the partitions' agencies, if it has any."""
         own, roles = self._own, self._roles
@@ -130,41 +167,77 @@ class Draft:
         if partitions.is_pair(own["table"]) and roles["target"] is None:
             own["table"], roles["target"] = own["table"]
         pooled = partitions.pool(own["table"], roles["target"], own["test"], for_network=self._program is not None)
+        if self._program and not self._program.fill_values:
+            self._datasets = Datasets.find([*pooled.parts.values()] if pooled else [own["table"]])
         if pooled is None:
             return None
+        if tests := partitions.pool_tests(own["test"], pooled, roles["target"], for_network=self._program is not None):
+            has_own_targets = partitions.is_pair(next(iter(tests.parts.values())))
+            own["test"], self.test_sites = (tests.table, tests.target) if has_own_targets else tests.table, tests.sites
         if roles["site"] is not None:
             raise TypeError("the partitions already say which agency has each record: leave out site")
         own["table"], roles["target"], roles["site"] = pooled.table, pooled.target, pooled.sites
         return pooled.agencies
 
-    def _write_network(self, program: Program, folder: Path) -> tuple[Path, Path, Path | None]:
+    def _write_network(self, program: Program, folder: Path, simulation: Simulation) -> tuple[Path, Path, Path | None]:
         """Returns the files of the records, of the network and of the test records. The target leaves the roles."""
-        data, test, roles, formats = self._own["table"], self._own["test"], self._roles, self._formats
+        data, roles, formats = self._own["table"], self._roles, self._formats
         is_bare = _network_data.is_bare_array(data)
         data = _network_data.name_roles(data, roles)
         target = roles.pop("target")
         program.targets = [target] if isinstance(target, str) else list(target or ())
         if is_bare:
             program.expect_bare_array()
-        table, columns = _network_data.as_file(data, folder / "table.parquet", self._bounds, formats, program.fill_values)
+        with self._reading():
+            # Without noise, bounds protect nothing, and would only make the test scores differ from PyTorch's.
+            test_inputs = {} if simulation.has_noise else self._describe_test_inputs(program, folder)
+            table, columns = _network_data.as_file(data, folder / "table.parquet", self._bounds, formats, program.fill_values, test_inputs)
         if _texts(self._own["missing"]) and any(column.shape for column in columns.values()):
             raise TypeError("missing does not apply to arrays: replace their fill values by NaN, or list them in the file's card")
         if _is_dataset(data) and [*columns] == ["x", "y"] and not program.inputs:
             # A dataset of pairs holds inputs and targets.
             program.targets = program.targets or ["y"]
         columns = {name: column for name, column in columns.items() if name not in roles.values()}
-        network = program.write(columns, folder / "network.toml", is_ordered=not isinstance(data, (str, os.PathLike)))
+        simulation = replace(simulation, datasets=self._datasets)
+        network = self._export_each_seed(program, columns, folder, not isinstance(data, (str, os.PathLike)), simulation)
+        test = self._own["test"]
         if test is None:
             return table, network, None
         if isinstance(test, (str, os.PathLike)) and os.path.isdir(test) and "picture" in columns:
             # Held-out pictures are read in the size of the others.
             return table, network, Path(test)
+        with self._reading():
+            return table, network, self._write_network_test(program, folder, program.targets)[0]
+
+    def _export_each_seed(self, first: Program, columns: Mapping[str, ArrayColumn], folder: Path, is_ordered: bool, simulation: Simulation) -> Path:
+        """Returns the file of the first seed's network."""
+        files = [first.write(columns, folder / "network.toml", is_ordered=is_ordered, simulation=simulation)]
+        programs, model, repeated = [first], self._own["model"], replace(simulation, is_repeated=True)
+        for seed in self._seeds[1:] if builds_module(model) else ():
+            programs.append(Program.take(model, first.targets, dict(self._arguments), seed, is_simulated=True))
+            files.append(programs[-1].write(columns, folder / f"seed-{seed}" / "network.toml", is_ordered=is_ordered, simulation=repeated))
+        self.modules = [program.local for program in programs if program.local]
+        self.networks = {str(seed): file.absolute() for seed, file in zip(self._seeds, files) if len(files) > 1}
+        return files[0]
+
+    def _describe_test_inputs(self, program: Program, folder: Path) -> dict[str, ArrayColumn]:
+        """Returns the columns of a test set in memory that are no targets."""
+        if isinstance(self._own["test"], (str, os.PathLike, type(None))):
+            return {}
+        targets = program.targets or ["y"]
+        return {name: column for name, column in self._write_network_test(program, folder, targets)[1].items() if name not in targets}
+
+    def _write_network_test(self, program: Program, folder: Path, targets: list[str]) -> tuple[Path, dict[str, ArrayColumn]]:
+        test = self._own["test"]
         if partitions.is_pair(test):
-            test = {**_network_data.name_roles(test[0], {}), _only_target(program.targets): test[1]}
-        return table, network, _network_data.as_file(_network_data.name_roles(test, {}), folder / "test.parquet", None, formats, program.fill_values)[0]
+            test = {**_network_data.name_roles(test[0], {}), _only_target(targets): test[1]}
+        test = _network_data.name_roles(test, {})
+        if self.test_sites:
+            test = {**test, self._roles["site"]: self.test_sites}
+        return _network_data.as_file(test, folder / "test.parquet", None, self._formats, program.fill_values)
 
 
-def _write_test(test: Any, training: Given, path: Path, encoding: str | None) -> Path:
+def _write_test(test: Any, sites: list[str] | None, training: Given, path: Path, encoding: str | None) -> Path:
     """Returns the file of a built-in model's test set, whose columns have the names of the training table's."""
     if not partitions.is_pair(test):
         given = Given(test, {})
@@ -173,6 +246,8 @@ def _write_test(test: Any, training: Given, path: Path, encoding: str | None) ->
         given = Given(test[0], {"target": test[1]})
         name = _only_target(training.targets)
         columns = [replace(column, name=name) if column is given.labels else column for column in given.columns]
+    if sites:
+        columns = [*columns, column_of(training.roles["site"], sites)]
     if not columns:
         return given.file(path, encoding)
     if absent := [name for name in training.targets if name not in (column.name for column in columns)]:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from ._arrays import ArrayColumn, lacks_card, write_table
+from ._arrays import ArrayColumn, lacks_card, write_covering
 from ._cards import card_path, find_card
 from ._networks import columns_of_cards
 from ._program import call
@@ -41,17 +41,22 @@ def name_roles(data: Any, roles: MutableMapping[str, Any]) -> Any:
 
 
 def as_file(
-    data: Any, path: Path, bounds: Any, formats: Mapping[str, Any], fill_values: Mapping[str, Any] | None = None
+    data: Any,
+    path: Path,
+    bounds: Any,
+    formats: Mapping[str, Any],
+    fill_values: Mapping[str, Any] | None = None,
+    others: Mapping[str, ArrayColumn] | None = None,
 ) -> tuple[Path, dict[str, ArrayColumn]]:
     """Returns the records' file, which is ``path`` for records in memory, and its columns of numbers or arrays.
 
-    ``fill_values`` apply to records without a card.
+    ``fill_values`` apply to records without a card, whose bounds also cover the columns in ``others``.
     """
     # A NumPy file without a card states no bounds, which the conversion finds.
     if lacks_card(data):
         # An earlier call may have left the card of another table in this folder.
         card_path(path).unlink(missing_ok=True)
-        return path, write_table(data, path, bounds=bounds, missing=fill_values)
+        return path, write_covering(data, path, None, bounds or {}, fill_values, others or {})
     file = table_file(data, path, formats.get("encoding")).absolute()
     if not file.exists():
         raise FileNotFoundError(f"there is no file {file}")

@@ -6,10 +6,13 @@
 from __future__ import annotations
 
 import copy
+import functools
+import importlib
 import inspect
 import itertools
 import math
 import re
+import shutil
 from collections import Counter
 from collections.abc import (
     Callable,
@@ -20,21 +23,27 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import suppress
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import InitVar, dataclass, field, fields, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._arrays import ArrayColumn
+from ._arrays import ArrayColumn, has_other_scale
+from ._experiment.seeding import seeded
 from ._messages import warn
 from ._models import tables
-from ._models.files import BASE_FILE, FILL_VALUES_FILE, carries_base
+from ._models.files import BASE_FILE, FILL_VALUES_FILE, TENSOR_FILE
 from ._progress import Display
+from ._scenario import temporary_folder
 from ._toml import _value
 from .export import ExportError, Network, export, load
+from .export.refusals import unsupported
 from .model import load_model
 
 if TYPE_CHECKING:
     from torch import Tensor, nn
+
+    from ._experiment.module.local import LocalModule
+    from ._simulated_module import Simulation
 
 #: PyTorch's words for a tensor that should have held integers or booleans.
 WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices|target size", re.IGNORECASE)
@@ -46,6 +55,10 @@ MAX_TRIALS = 81
 MAX_METRICS = 8
 #: The type of an array on a card, which does not say whether its elements are whole numbers.
 UNKNOWN_TYPE = "float"
+#: The seed of a run that states none.
+DEFAULT_SEED = 1
+
+Converted = TypeVar("Converted")
 
 
 @dataclass
@@ -62,6 +75,13 @@ class Program:
     loss_bounds: tuple[float, float] | None = None
     microbatch: int | None = None
     origin: Any = None
+    #: Whether no real agency will receive the module's tensors.
+    is_simulated: InitVar[bool] = False
+    #: After ``write`` for a simulation, the module with the work that it does there.
+    local: LocalModule | None = field(default=None, init=False)
+    #: Why the earlier job's module could not be exported, if it could not.
+    _stage_refusal: str | None = field(default=None, init=False)
+    _was_on_gpu: bool = field(default=False, init=False)
     #: A copy of the released model of an earlier job, if that is the base.
     _stage: Path | None = field(default=None, init=False)
     #: The fill values by column: those of the earlier job, and after ``write`` those of the dataset.
@@ -77,16 +97,18 @@ class Program:
     #: After ``write``, the network and a number within the bounds of each of its columns.
     _exported: tuple[Network, dict[str, float]] | None = field(default=None, init=False)
 
-    def __post_init__(self) -> None:
+    def __post_init__(self, is_simulated: bool) -> None:
         from .export.base import find_stage
 
         names_job = self.origin not in (None, "untrained", "public")
-        if earlier := find_stage(self.module, self.origin if names_job else self.base):
+        if earlier := find_stage(self.module, self.origin if names_job else self.base, is_simulated):
             model = load_model(earlier)
+            section = model.description["model"]
+            self._stage_refusal = section.get("python", {}).get("reason")
             if names_job:
                 self.origin = model
-            elif carries_base(model.description["model"]):
-                # Its tensors are in two files, and a base is one.
+            elif "base" in section or "python" in section:
+                # Its tensors are in two files or have no steps, and a base is one network in one file.
                 self.origin, self.base = model, None
             else:
                 self._stage = earlier
@@ -99,25 +121,30 @@ class Program:
             self._stage_classes = {name: classes[name] for name in classes if not lost or name in model.columns}
 
     @classmethod
-    def take(cls, module: Any, target: Any, arguments: MutableMapping[str, Any]) -> Program:
-        """Removes the program's arguments from those of a call. The caller's module is never changed."""
-        if isinstance(module, type) or not hasattr(module, "named_parameters"):
+    def take(cls, model: Any, target: Any, arguments: MutableMapping[str, Any], seed: int = DEFAULT_SEED, is_simulated: bool = False) -> Program:
+        """Removes the program's arguments from those of a call. ``model`` is a module, which is never changed, or builds one."""
+        module = _build(model, seed) if builds_module(model) else model
+        if not hasattr(module, "named_parameters"):
             advice = "; a built-in model is chosen with family=" if isinstance(module, str) else ""
-            raise TypeError(f"model must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}{advice}")
+            raise TypeError(f"model must be a torch.nn.Module, or a function that returns one, and not {module!r}{advice}")
         own = {each.name: arguments.pop(each.name, None) for each in fields(cls)[2:] if each.init}
+        tensors = (*module.parameters(), *module.buffers())
         # A loss may refer to the caller's module, as a penalty on its weights does, so a copy is the last resort.
-        is_ready = all(tensor.is_cpu and not hasattr(tensor, "materialize") for tensor in (*module.parameters(), *module.buffers()))
-        return cls(module if is_ready else _copied(module).cpu(), _listed(target), **own)
+        is_ready = all(tensor.is_cpu and not hasattr(tensor, "materialize") for tensor in tensors)
+        program = cls(module if is_ready else _copied(module).cpu(), _listed(target), is_simulated=is_simulated, **own)
+        program._was_on_gpu = any(tensor.is_cuda for tensor in tensors)
+        return program
 
     def expect_bare_array(self) -> None:
         """Gives the column ``x`` the fill values of the earlier job's only input, for which a bare array stands."""
         if len(self._stage_bounds) == 1:
             self.fill_values["x"] = self.fill_values.get(next(iter(self._stage_bounds)), ())
 
-    def write(self, columns: Mapping[str, ArrayColumn], path: Path, *, is_ordered: bool = False) -> Path:
+    def write(self, columns: Mapping[str, ArrayColumn], path: Path, *, is_ordered: bool = False, simulation: Simulation | None = None) -> Path:
         """Exports the network for a dataset's numeric columns, and writes the file that ``--network`` takes.
 
         ``is_ordered`` says that the user chose the order of the columns, which can then stand for that of the arguments.
+        Without a ``simulation``, the network is for real nodes.
         """
         named = [*_listed(self.inputs), *self.targets]
         columns = {name: column for name, column in columns.items() if name in named or not column.classes}
@@ -135,10 +162,11 @@ class Program:
                 )
         learned = f"learns {', '.join(self.targets)}" if self.targets else "has no target"
         unused = [name for name in columns if name not in inputs and name not in self.targets]
-        Display().say(f"The network reads {', '.join(inputs)} and {learned}." + f" It does not use {', '.join(unused)}." * bool(unused))
+        if not (simulation and simulation.is_repeated):
+            Display().say(f"The network reads {', '.join(inputs)} and {learned}." + f" It does not use {', '.join(unused)}." * bool(unused))
         self.fill_values = {name: column.fill_values for name, column in columns.items() if column.fill_values}
         used = {name: _renumbered(columns[name], self._stage_classes.get(name, [])) for name in [*inputs, *self.targets]}
-        network = self._export(used)
+        network = self._export(used, simulation)
         self._exported = network, {name: min(max(1, column.min), column.max) for name, column in used.items()}
         self.module = _copied(self.module)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -174,7 +202,25 @@ class Program:
         (folder / FILL_VALUES_FILE).unlink(missing_ok=True)
         if self._stage:
             (folder / BASE_FILE).write_bytes(self._stage.read_bytes())
-        return load(_copied(self.module), load_model(folder))
+        return self._load_copy(load_model(folder))
+
+    def load_personalised(self, folder: Path) -> dict[str, nn.Module]:
+        """Returns each agency's trained module, if some tensors have stayed at the agencies of the run in this folder."""
+        files = sorted((folder / "run" / "models").glob("*.safetensors"))
+        return {file.stem: self._load_copy(self._with_companions(file, folder), self._stage) for file in files}
+
+    def _load_copy(self, model: Any, base: Path | None = None) -> nn.Module:
+        from .export.base import forgetting_unchanged
+
+        with forgetting_unchanged(self.module):
+            return load(_copied(self.module), model, base)
+
+    def _with_companions(self, file: Path, folder: Path) -> Path:
+        """Returns a copy of an agency's model beside the frozen tensors of its run."""
+        target = temporary_folder()
+        for source in filter(Path.is_file, (file, folder / TENSOR_FILE)):
+            shutil.copy(source, target)
+        return target / file.name
 
     def _choose_inputs(self, columns: Mapping[str, ArrayColumn], is_ordered: bool) -> list[str]:
         arguments, free = _arguments(self.module), [name for name in columns if name not in self.targets]
@@ -192,11 +238,12 @@ class Program:
             return free
         raise ValueError(f"forward() takes {arguments}, and the data have {free}: list its columns in order with inputs=[...]")
 
-    def _export(self, columns: Mapping[str, ArrayColumn]) -> Network:
-        """Exports with floats, and with booleans or integers for those columns that PyTorch does not accept as floats."""
+    def _export(self, columns: Mapping[str, ArrayColumn], simulation: Simulation | None) -> Network:
         from .export.objective import default_loss
+        from .export.trials.coupling import POOLED
 
-        module, loss, metrics = self.module, self.loss, dict(self.metrics or {})
+        module, loss = self.module, self.loss
+        metrics = {name: (metric,) if callable(metric) else metric for name, metric in (self.metrics or {}).items()}
         arguments = inspect.signature(module.forward).parameters
         # A module that takes the targets may compute the loss itself.
         if not loss and not all(name in arguments for name in self.targets):
@@ -216,15 +263,45 @@ class Program:
         bounds = self._compare_with_stage({name: (columns[name].min, columns[name].max) for name in inputs})
         options["missing"] = {name: (low + high) / 2 for name, (low, high) in bounds.items() if not low <= 0 <= high}
         options["prediction"] = self.prediction
-        errors: list[Exception] = []
-        for example in itertools.islice(_examples(columns, self.targets, is_typed=loss is not self.loss), MAX_TRIALS):
-            try:
-                return _export_with_classes(module, example, columns, options, self.loss, self.adds_accuracy)
-            except Exception as error:
-                if not WRONG_TYPE.search(str(error)):
-                    raise
-                errors.append(error)
-        raise errors[0]
+
+        def try_types(convert: Callable[[nn.Module, dict[str, Tensor], dict[str, Any]], Converted]) -> Converted:
+            """Converts with floats, and with booleans or integers for those columns that PyTorch does not accept as floats."""
+            errors: list[Exception] = []
+            for example in itertools.islice(_examples(columns, self.targets, is_typed=loss is not self.loss), MAX_TRIALS):
+                try:
+                    return _convert_with_classes(convert, module, example, columns, options, self.loss, self.adds_accuracy)
+                except Exception as error:
+                    if not WRONG_TYPE.search(str(error)):
+                        raise
+                    errors.append(error)
+            raise next((error for error in errors if getattr(error, "is_unsupported", False)), errors[0])
+
+        if simulation is None:
+            network = try_types(lambda module, example, options: export(module, example, **options))
+            # A named algorithm has a fixed learning rate, so the scale of its loss matters. The export warns of a pooled loss.
+            if self.adds_accuracy and network.difference not in (None, POOLED):
+                warn([f"the steps at real agencies differ from PyTorch's: {network.difference}"])
+            return network
+        self.local = simulation.assign_work(self._convert_for(simulation, try_types), columns, self._was_on_gpu)
+        return self.local.network
+
+    def _convert_for(self, simulation: Simulation, try_types: Callable[[Any], LocalModule]) -> LocalModule:
+        """Exports the module or, if only the export is at fault and no run needs it, keeps the module in Python."""
+        from ._experiment.module.conversion import describe_module, export_module
+
+        try:
+            if self._stage_refusal and not simulation.has_noise:
+                # An export would now succeed with fixed running statistics, and so train otherwise than the earlier run.
+                raise unsupported(self._stage_refusal)
+            return try_types(functools.partial(export_module, wrong_type=WRONG_TYPE))
+        except ExportError as error:
+            if not error.is_unsupported or not simulation.stays_in_python:
+                raise
+            if simulation.needs_record_gradients:
+                error.args = (f"{error}\n  Only DP-SGD and real agencies need this: with epsilon=None, the module trains in Python",)
+                raise
+            refusal = error
+        return try_types(functools.partial(describe_module, refusal=refusal))
 
     def _compare_with_stage(self, bounds: Mapping[str, tuple[float, float]]) -> dict[str, tuple[float, float]]:
         """Returns the bounds that determine each input's replacement for missing values, and warns of inputs on another scale.
@@ -236,8 +313,7 @@ class Program:
             earlier = dict(zip(bounds, earlier.values()))
         for name in (name for name in bounds if name in earlier):
             (low, high), (earlier_low, earlier_high) = bounds[name], earlier[name]
-            is_disjoint = high <= earlier_low or low >= earlier_high
-            if is_disjoint or max(earlier_low - low, high - earlier_high) > earlier_high - earlier_low:
+            if has_other_scale(bounds[name], earlier[name]):
                 problem = f"{name} ranges from {low:g} to {high:g}, but the earlier model read {earlier_low:g} to {earlier_high:g}"
                 warn([f"{problem}: check the units, and replace fill values by NaN or list them in the file's card"])
             else:
@@ -261,10 +337,28 @@ def _copied(module: nn.Module) -> nn.Module:
     return copied(module)
 
 
-def _export_with_classes(
-    module: nn.Module, example: dict[str, Tensor], columns: Mapping[str, ArrayColumn], options: Mapping[str, Any], own_loss: Any, adds_accuracy: bool
-) -> Network:
-    """Exports with targets that the loss accepts. Their bounds may be an ignored class, far from the real ones.
+def builds_module(model: Any) -> bool:
+    """Whether the argument ``model`` is a function or a class, as against a module."""
+    return isinstance(model, type) or (callable(model) and not hasattr(model, "named_parameters"))
+
+
+def _build(function: Callable[[], Any], seed: int) -> Any:
+    """Returns what the function builds after ``torch.manual_seed(seed)``."""
+    importlib.import_module("torch")
+    with seeded(seed):
+        return function()
+
+
+def _convert_with_classes(
+    convert: Callable[[nn.Module, dict[str, Tensor], dict[str, Any]], Converted],
+    module: nn.Module,
+    example: dict[str, Tensor],
+    columns: Mapping[str, ArrayColumn],
+    options: Mapping[str, Any],
+    own_loss: Any,
+    adds_accuracy: bool,
+) -> Converted:
+    """Converts with targets that the loss accepts. Their bounds may be an ignored class, far from the real ones.
 
     With ``adds_accuracy``, a single target of classes gets an accuracy, unless the user's metrics have one or leave no room for it.
     """
@@ -304,7 +398,7 @@ def _export_with_classes(
         with suppress(Exception):
             accuracy = find_accuracy(objective, own_loss, column.min, column.max)
             metrics.update({"accuracy": (accuracy, 0, 1)} if accuracy else {})
-    network = export(module, example, **{**options, "metrics": metrics})
+    converted = convert(module, example, {**options, "metrics": metrics})
     for name, value in impossible:
         problem = f"{name} goes {'up' if value > 0 else 'down'} to {value:g}, and the module has no output for that class"
         remedy = f"number the classes from 0, with an output each, and mark missing labels by NaN or with ignore_index={value:g}"
@@ -312,7 +406,7 @@ def _export_with_classes(
             raise ExportError(f"{problem}: {remedy}")
         # A card's upper bound of a number need not occur in any record.
         warn([f"{problem}. Such records teach it nothing, and falsify its test loss: {remedy}"])
-    return network
+    return converted
 
 
 def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any]) -> dict[str, ArrayColumn]:
@@ -370,6 +464,8 @@ def _with_stacked_columns(module: nn.Module, loss: Any, metrics: Mapping[str, An
     import torch
 
     class Stacked(type(module)):  # type: ignore[misc]
+        stacks_columns = True
+
         def forward(self, *columns: Tensor) -> Any:
             return super().forward(torch.stack(columns, 1))
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Iterable, Mapping, Optional, Sequence, Union
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Mapping, Optional, Sequence, Union
 
 from . import _scenario
 from ._draft import Draft
 from ._experiment.arguments import MODES, Method, Population, take
+from ._experiment.server import OwnCode
 from ._experiment.strategy import Callback, Strategy, list_callbacks
 from ._models.files import ModelFiles
 from ._models.labels import find_labels, single_classes
+from ._models.module_outputs import ModuleInputs
 from ._models.verbs import ModelVerbs
 from ._scenario import GIVEN, AnyPath
+from ._simulated_module import Simulation
 from .results import Run
 from .run import run_draft
 
@@ -45,8 +48,12 @@ class Fitted(ModelVerbs):
     decisions: tuple[dict[str, Any], ...] = ()
     #: The column names that an array to predict may stand for.
     _layouts: tuple[tuple[str, ...], ...] = ()
-    #: For a custom network, a trained copy of the ``torch.nn.Module``, in evaluation mode.
+    #: For a custom network, a trained copy of the ``torch.nn.Module``, in evaluation mode. If some tensors stay at the
+    #: agencies, there is no shared module, and ``modules`` has that of each agency.
     module: Optional[nn.Module] = None
+    modules: Mapping[str, nn.Module] = field(default_factory=dict)
+    #: How to call a module that has no exported network.
+    _module_inputs: Optional[ModuleInputs] = field(default=None, compare=False)
     #: The labels of each target, in the types of the table.
     _typed_labels: Optional[Labels] = field(default=None, compare=False)
 
@@ -67,6 +74,18 @@ class Fitted(ModelVerbs):
         """
         return self.run._path(f"{GIVEN}/job.toml")
 
+    @property
+    def runs_at_nodes(self) -> bool:
+        """Whether real agencies could run this job. They run no Python: no strategy, and only a module and metrics that were exported."""
+        return not self.run.summary.get("needs_python", False)
+
+    def _outputs(self, table: Table, options: dict[str, Any]) -> NDArray[Any]:
+        if self._module_inputs is None or self.module is None:
+            return super()._outputs(table, options)
+        if options:
+            raise TypeError(f"this model runs only as a PyTorch module, so predict takes no {next(iter(options))}")
+        return self._module_inputs.predict(self.module, table)
+
     def _read_files(self) -> ModelFiles:
         return self.run.model._stored
 
@@ -83,7 +102,7 @@ def fit(
     multilabel: Names = None,
     list_format: Optional[Mapping[Any, str]] = None,
     empty_means_none: Names = None,
-    model: Optional[nn.Module] = None,
+    model: Union[nn.Module, Callable[[], nn.Module], None] = None,
     duration: Any = None,
     site: Any = None,
     person: Any = None,
@@ -98,6 +117,7 @@ def fit(
     agency_dropout: Optional[float] = None,
     algorithm: Optional[str] = None,
     local_epochs: Optional[int] = None,
+    local_steps: Optional[int] = None,
     batch_size: Union[int, str, None] = None,
     local_learning_rate: Optional[float] = None,
     proximal_mu: Optional[float] = None,
@@ -166,8 +186,9 @@ def fit(
         list_format: How a target lists its codes, if ``fit`` asks, as in ``{"symptoms": "flags"}``. The formats are ``"flags"``
             (a yes-or-no flag for each code), ``"spaces"``, another separator such as ``"/"``, and ``"codes"`` (the usual spellings).
         empty_means_none: The targets that list codes, and whose missing cells mean that no code applies.
-        model: Your own ``torch.nn.Module``, which stays unchanged; the result's ``module`` is a trained copy. The table may
-            then hold arrays: a dictionary of them, a PyTorch ``Dataset``, or a ``.npy``, ``.npz`` or Parquet file. ``target``
+        model: Your own ``torch.nn.Module``, which stays unchanged, or a function that builds one under the seed. The result's
+            ``module`` is a trained copy. Without privacy, any module that PyTorch can train works. The table may then
+            hold arrays: a dictionary of them, a PyTorch ``Dataset``, or a ``.npy``, ``.npz`` or Parquet file. ``target``
             may be several columns or, for a self-supervised network, none. The further arguments are ``loss``, ``metrics``,
             ``loss_bounds``, ``microbatch``, ``base`` and ``origin``, as in ``export``; ``inputs``, the columns that ``forward`` reads, if
             they are ambiguous; and ``bounds``, such as ``{"scan": (0, 255)}``. A target of classes gets the metric ``accuracy``.
@@ -179,8 +200,8 @@ def fit(
             derived from the seed and gives no privacy: it shows the accuracy that a real federation would reach.
         privacy_unit: What epsilon protects: a ``"record"``, a ``"person"``, or a whole ``"agency"`` (client-level privacy).
             The default is the person if ``person`` is given, and otherwise the record. Local training needs ``"agency"``.
-        test: A separate test set: a table with the target's column, or a pair ``(inputs, targets)``. All of ``table`` is
-            then used for training.
+        test: A separate test set: a table with the target's column, or a pair ``(inputs, targets)``. With partitioned data,
+            it may be a list or dictionary with a test set for each agency. All of ``table`` is then used for training.
         agencies: The number of agencies (clients) among which the rows are divided; five by default.
         partition: How they are divided: ``"iid"``, ``"dirichlet"`` (label skew, as Flower defines it), ``"shards"`` (sorted by
             label, as in McMahan et al. 2017) or ``"quantity"`` (unequal sizes).
@@ -192,11 +213,13 @@ def fit(
             ``"fedsgd"``, each as its paper defines it. ``learning_rate`` is then the server's rate. Without an algorithm, the
             optimiser and its schedule are chosen for the model and epsilon.
         local_epochs: The passes of an agency over its records in each round; five by default.
+        local_steps: The steps that every agency takes in each round, in place of ``local_epochs``.
         batch_size: The records in a local step, or ``"full"``; 32 by default.
         local_learning_rate: The learning rate of an agency's local SGD; 0.3 by default.
         proximal_mu: The weight of FedProx's proximal term; 0.01 by default.
-        strategy: Your own method: an object with one or more of ``train(model, records, state)``, ``aggregate(updates, counts)``
-            and ``server_step(model, update)``, which replace those parts of the ``algorithm`` (FedAvg by default). Models, updates
+        strategy: Your own method: an object with one or more of ``train(model, records, state)``, ``aggregate(updates, counts)``,
+            ``server_step(model, update)`` and ``evaluate(model, records, state)``, which replace those parts of the ``algorithm``
+            (FedAvg by default). Its attributes ``shared_values`` and ``local_tensors`` send more or less than the model. Models, updates
             and records are dictionaries of NumPy arrays, and an update is added to a model. Such a run cannot be resumed,
             verified or submitted to real agencies.
         callbacks: A function, or several, to call after each training round with a dictionary of the ``round``, the test
@@ -272,13 +295,17 @@ def fit(
         changes.update(each.to_settings())
     replace(method, privacy_unit=unit, algorithm=experiment.get("training.algorithm")).check(budget, person is not None)
     folder = _scenario.folder(out)
-    given, program, decisions = draft.write(folder, epsilon, changes)
-    run = run_draft(folder, draft.options, progress, fit, strategies, listeners)
+    has_noise, has_own_training = epsilon is not None and mode != "none", any("train" in each.methods for each in strategies)
+    simulation = Simulation(not has_noise, has_noise, has_noise and unit != "agency", draft.options, has_own_training)
+    given, program, decisions = draft.write(folder, epsilon, changes, simulation)
+    run = run_draft(folder, draft.options, progress, fit, OwnCode(strategies, listeners, draft.modules))
     if program:
-        module = program.load(folder)
+        modules = program.load_personalised(folder) if run.summary.get("personal") else {}
+        module = None if modules else program.load(folder)
         # Reading the model keeps copies of the files beside it, which a later run may replace.
         _ = run.model
-        return Fitted(run, None, decisions, module=module)
+        inputs = draft.modules[0].describe_inputs() if draft.modules[0].network.python else None
+        return Fitted(run, None, decisions, module=module, modules=modules, _module_inputs=inputs)
     labels = find_labels(run.model.description, [given])
     return Fitted(run, single_classes(run.model.description, labels), decisions, given.layouts, _typed_labels=labels)
 

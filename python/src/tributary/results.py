@@ -144,6 +144,14 @@ class Run:
         return _table(lines)
 
     @cached_property
+    def agency_scores(self) -> pandas.DataFrame:
+        """One row for each agency, with its loss and metrics on its own test rows, and with the scores of a strategy's ``evaluate``.
+
+        These scores have no noise, so epsilon does not cover them.
+        """
+        return _table({"agency": agency, **scores} for agency, scores in self.summary.get("agency_scores", {}).items())
+
+    @cached_property
     def gains(self) -> pandas.DataFrame:
         """A classifier's ``accuracy`` and ``macro_f1`` at each agency, with the agency's number of training ``records``.
 

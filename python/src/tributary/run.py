@@ -5,11 +5,11 @@ from __future__ import annotations
 import inspect
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Callable, Iterable, Mapping, Optional, Sequence, Union
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Mapping, Optional, Union
 
 from . import _names, _scenario, _settings
-from ._experiment.server import serve
-from ._experiment.strategy import Callback, Strategy, list_callbacks
+from ._experiment.server import OwnCode, serve
+from ._experiment.strategy import Callback, list_callbacks
 from ._messages import warn
 from ._program import MISUSED, Output, SimulationError, call
 from ._progress import Display, display, without_progress
@@ -59,7 +59,7 @@ def simulate(
         raise TypeError("simulate runs a job file as it is: pass the strategy to tributary.fit, or with the scenario to tributary.sweep")
     options = {"rounds": rounds, "protocol": protocol, **more}
     output = Output()
-    run = run_scenario(scenario, _scenario.folder(out), options, display(progress), cluster, output, (), list_callbacks(callbacks))
+    run = run_scenario(scenario, _scenario.folder(out), options, display(progress), cluster, output, OwnCode(callbacks=list_callbacks(callbacks)))
     if progress:
         print_summary(output)
     return run
@@ -83,8 +83,7 @@ def run_draft(
     options: Mapping[str, Any],
     progress: bool,
     caller: Callable[..., Any],
-    strategies: Sequence[Strategy] = (),
-    callbacks: Sequence[Callback] = (),
+    code: Optional[OwnCode] = None,
 ) -> Run:
     """Runs the job that ``caller`` has drafted, prints its summary, and leaves the job that ran in the draft's file."""
     shown, output, options = display(progress), Output(), {**options, "save_job": folder / GIVEN / "job.toml"}
@@ -92,7 +91,7 @@ def run_draft(
     shown.quiet, shown.on_warning = not progress, lambda text: warn([text])
     cluster = options.pop("cluster", None)
     try:
-        run = run_scenario(folder / GIVEN / "scenario.toml", folder, options, shown, cluster, output, strategies, callbacks)
+        run = run_scenario(folder / GIVEN / "scenario.toml", folder, options, shown, cluster, output, code)
     except SimulationError as error:
         if error.code != MISUSED:
             raise
@@ -116,13 +115,12 @@ def run_scenario(
     shown: Display,
     cluster: Optional[AnyCluster],
     output: Output,
-    strategies: Sequence[Strategy] = (),
-    callbacks: Sequence[Callback] = (),
+    code: Optional[OwnCode] = None,
 ) -> Run:
     """Calls ``tributary run`` with these options, and passes what it says to ``shown``."""
     if options.get("plan") or options.get("dry_run"):
         raise TypeError("a plan has no results to return: the command `tributary run SCENARIO.toml --plan` prints it")
-    with _scenario.left_to_the_next(folder), trainers(cluster) as elsewhere, serve(strategies, callbacks) as server:
+    with _scenario.left_to_the_next(folder), trainers(cluster) as elsewhere, serve(code or OwnCode()) as server:
         call("run", _scenario.file(scenario, folder), folder, {**options, **elsewhere}, shown, output, server)
     run = Run(folder)
     run._keep_copies()

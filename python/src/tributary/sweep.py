@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import inspect
 import json
+import numbers
 import os
 import tomllib
 from functools import cached_property
@@ -15,12 +16,14 @@ from . import _scenario
 from ._draft import Draft
 from ._experiment import plots
 from ._experiment.grid import Grid
-from ._experiment.server import serve
+from ._experiment.server import OwnCode, serve
 from ._experiment.strategy import list_callbacks
+from ._messages import warn
 from ._names import with_own_names
 from ._program import SimulationError, call
 from ._progress import display
 from ._scenario import AnyPath
+from ._simulated_module import Simulation
 from .fitting import fit
 from .results import check_pandas
 
@@ -28,10 +31,20 @@ if TYPE_CHECKING:
     import pandas
     from matplotlib.axes import Axes
 
+    from ._experiment.module.local import LocalModule
+
 #: A line for each run, in the second with its learning curve; and the means over the seeds.
 RUNS, CURVES, MEANS = "results.csv", "results.jsonl", "means.csv"
 #: The mean learning curves.
 MEAN_CURVES = "curves.csv"
+#: Each agency's mean scores.
+AGENCY_SCORES = "agencies.csv"
+#: The number of seeds, unless the call or its scenario states another.
+DEFAULT_SEEDS = 3
+#: The most seeds that the program accepts.
+MAX_SEEDS = 10_000
+#: The delta of a job that states none.
+DEFAULT_DELTA = 1e-6
 #: The arguments that are top-level keys of a sweep file.
 FILE_KEYS = ("compare", "curve", "sites", "same_start")
 #: The points of a learning curve in a sweep of a table.
@@ -70,12 +83,14 @@ def sweep(
         more: The arguments of ``fit``, such as ``table``, ``target``, ``model``, ``test`` and ``callbacks``. A list of values
             varies ``epsilon`` (with ``None`` for no privacy), ``privacy_unit``, ``algorithm``, ``strategy``, ``rounds``, and the
             numeric arguments of the agencies, the partition and the training. Each applies to the runs that have it, so
-            ``proximal_mu`` changes only FedProx. A dictionary of strategies names them. ``compare=["pooled", "alone"]`` adds
-            baselines, and ``curve`` is the number of points on a learning curve. Other arguments are options of
+            ``proximal_mu`` changes only FedProx. A dictionary of strategies names them. ``model`` should be a function, so that
+            each seed builds its own module. ``compare=["pooled", "alone"]`` adds baselines, and a dictionary states their
+            hyperparameters, as in ``{"pooled": {"epochs": 50, "batch_size": 4, "learning_rate": 0.001, "optimiser": "adam"}}``.
+            ``curve`` is the number of points on a learning curve. Other arguments are options of
             ``tributary sweep``, such as ``quick=True``.
 
     Invalid combinations, such as FedAvg with record-level privacy or an epsilon that cannot be reached, are skipped before
-    the first run, with a warning that gives the reason. Runs with a strategy or callbacks are never cached.
+    the first run, with a warning that gives the reason. Runs that call your Python code are never cached.
 
     Raises:
         SimulationError: If the simulator fails. If only some runs failed, the others are in ``Sweep(error.folder)``.
@@ -87,10 +102,15 @@ def sweep(
     own: dict[str, Any] = {key: more.pop(key) for key in FILE_KEYS if key in more}
     if isinstance(seeds, Iterable):
         own["seeds"], seeds = list(seeds), None
+    if isinstance(own.get("compare"), Mapping):
+        own["compare"], own["baselines"] = list(own["compare"]), {name: stated for name, stated in own["compare"].items() if stated}
+    modules: Sequence[LocalModule] = ()
     choices = [] if vary is None else [vary] if isinstance(vary, Mapping) else list(vary)
     if scenario is None or any(name in more for name in ("table", "target", "model")):
-        grid, folder, own["vary"], more = _draft_sweep(scenario, out, choices, more)
-        scenario, own = folder / _scenario.GIVEN / "scenario.toml", {"curve": CURVE_POINTS, **own}
+        grid, folder, own["vary"], draft = _draft_sweep(scenario, out, choices, more, _list_seeds(own, seeds, bool(more.get("quick"))))
+        derived = {"curve": CURVE_POINTS, "networks": draft.networks, "sites": bool(draft.test_sites)}
+        own = {**{key: value for key, value in derived.items() if value}, **own}
+        scenario, more, modules = folder / _scenario.GIVEN / "scenario.toml", draft.options, draft.modules
     else:
         grid, folder = Grid(more, choices, has_scenario=True), _scenario.folder(out)
         entries = grid.entries(None, {})
@@ -104,9 +124,11 @@ def sweep(
             raise ValueError(f"{file} would be replaced: choose another folder for the results")
         file = _scenario.write(written, {"scenario": file.absolute(), **own})
     earlier_table = _file_version(folder / RUNS)
+    shown = display(progress)
+    shown.on_warning = lambda text: warn([text])
     try:
-        with _scenario.left_to_the_next(folder), serve(grid.strategies, callbacks) as server:
-            call("sweep", file, folder, {"seeds": seeds, "jobs": jobs, **more}, display(progress), server=server)
+        with _scenario.left_to_the_next(folder), serve(OwnCode(grid.strategies, callbacks, modules)) as server:
+            call("sweep", file, folder, {"seeds": seeds, "jobs": jobs, **more}, shown, server=server)
     except SimulationError as error:
         # The program writes the table of the other runs before it reports those that failed.
         if _file_version(folder / RUNS) not in (None, earlier_table):
@@ -119,10 +141,17 @@ def sweep(
     return Sweep(folder)
 
 
+def _list_seeds(own: Mapping[str, Any], count: Optional[int], is_quick: bool) -> list[int]:
+    """Returns the seeds that need a module of their own. The program reports those that are invalid."""
+    seeds = own.get("seeds", range(count if isinstance(count, numbers.Integral) and 0 < count <= MAX_SEEDS else DEFAULT_SEEDS))
+    valid = [int(seed) for seed in dict.fromkeys([0] if is_quick else seeds) if isinstance(seed, numbers.Integral) and int(seed) >= 0]
+    return valid[:1] if own.get("same_start") else valid
+
+
 def _draft_sweep(
-    table: Any, out: Optional[AnyPath], vary: Sequence[Mapping[str, Any]], arguments: dict[str, Any]
-) -> tuple[Grid, Path, list[dict[str, Any]], dict[str, Any]]:
-    """Drafts the job and the scenario of a table. Returns the grid, the folder, its entries, and the command's options."""
+    table: Any, out: Optional[AnyPath], vary: Sequence[Mapping[str, Any]], arguments: dict[str, Any], seeds: Sequence[int]
+) -> tuple[Grid, Path, list[dict[str, Any]], Draft]:
+    """Drafts the job and the scenario of a table. Returns the grid, the folder, its entries, and the draft."""
     if (table is None) == (arguments.get("table") is None):
         raise TypeError("sweep needs either a scenario, or one table with the arguments of fit, as in sweep(table=x, target=y)")
     if any(name in arguments for name in ("seed", "random_state")):
@@ -131,15 +160,21 @@ def _draft_sweep(
     arguments = {"epsilon": known["epsilon"].default, **arguments, **({} if table is None else {"table": table})}
     grid = Grid(arguments, vary, has_scenario=False)
     implies_network = any("algorithm" in entry or "model.hidden" in entry for entry in grid.entries(None, {}))
-    draft = Draft(arguments, sweep, "sweep", implies_network, known)
+    draft = Draft(arguments, sweep, "sweep", implies_network, known, seeds)
     grid.has_sites = draft.has_sites
     # An algorithm replaces the job's own settings of the training, so the user's are stated in each entry instead.
     stated = {key: value for key, value in draft.changes.items() if key.startswith(("training.", "privacy.")) and value is not None}
-    grid.entries(None, stated)
+    modes = [entry.get("mode", entry.get("privacy.mode")) for entry in grid.entries(None, stated)]
+    modes = [each for mode in modes for each in (mode if isinstance(mode, list) else [mode])]
+    has_own_training = any("train" in strategy.methods for strategy in grid.strategies)
+    simulation = Simulation("none" in modes, set(modes) != {"none"}, not {"none", "silo"} & {*modes}, draft.options, has_own_training)
     folder, private = _scenario.folder(out), [each for each in grid.epsilons if each is not None]
-    draft.write(folder, max(private, default=None), {key: value for key, value in draft.changes.items() if key not in stated})
-    job = tomllib.loads((folder / _scenario.GIVEN / "job.toml").read_text(encoding="utf-8"))
-    return grid, folder, grid.entries(job["privacy"]["mode"], stated), draft.options
+    draft.write(folder, max(private, default=None), {key: value for key, value in draft.changes.items() if key not in stated}, simulation)
+    mode = tomllib.loads((folder / _scenario.GIVEN / "job.toml").read_text(encoding="utf-8"))["privacy"]["mode"]
+    if private and mode == "none":
+        # The job of a module that cannot be exported is drafted without privacy.
+        mode, stated = "record", {"privacy.delta": DEFAULT_DELTA, **stated}
+    return grid, folder, grid.entries(mode, stated), draft
 
 
 def _file_version(file: Path) -> Optional[tuple[int, int]]:
@@ -199,6 +234,14 @@ class Sweep:
         ``low`` and ``high`` are the 95 % interval. ``row`` is the position of the combination in ``table``.
         """
         return self._read(MEAN_CURVES)
+
+    @cached_property
+    def agency_scores(self) -> pandas.DataFrame:
+        """One row for each combination and agency, with the means and intervals of its scores on its own test records.
+
+        ``row`` is the position of the combination in ``table``. These scores have no noise, so epsilon does not cover them.
+        """
+        return self._read(AGENCY_SCORES)
 
     def plot(
         self,

@@ -23,6 +23,8 @@ EXAMPLES = ROOT / "examples"
 LINE_LIMITS = {"paper-experiment": 20, "server-step": 40, "local-training": 40, "aggregation": 40, "flower-krum": 40, "live-logging": 40}
 #: The same for each script of the examples that draw no figure, which ``test_workflow_examples.py`` runs.
 WORKFLOW_LINE_LIMITS = {"real-daemons": 75, "language-model": 45, "mlflow-serving": 40}
+#: The same for the scripts that ``test_recent_methods.py`` and ``test_flamby.py`` run.
+BENCHMARK_LINE_LIMITS = {"recent-methods": 30, "flamby-heart": 25}
 ENVIRONMENT = {"MPLBACKEND": "agg", "FLWR_TELEMETRY_ENABLED": "0", "MLFLOW_DISABLE_TELEMETRY": "true"}
 
 
@@ -50,7 +52,7 @@ def accuracies(names):
 
 class Folders(unittest.TestCase):
     def test_each_example_is_short_and_is_documented(self):
-        limits = LINE_LIMITS | WORKFLOW_LINE_LIMITS
+        limits = LINE_LIMITS | WORKFLOW_LINE_LIMITS | BENCHMARK_LINE_LIMITS
         self.assertEqual({script.parent.name for script in EXAMPLES.glob("*/*.py")} - {"notebooks"}, set(limits))
         for example, limit in limits.items():
             with self.subTest(example):
@@ -131,10 +133,10 @@ class Scripts(unittest.TestCase):
         self.assertGreater(found["fedavg with FedLC"], 0.4)
         # Only the order of the minibatches differs.
         self.assertAlmostEqual(found["fedavg with tau 0"], found["fedavg"], delta=0.05)
-        model = {name: tensor.numpy().copy() for name, tensor in names["network"].state_dict().items()}
-        x, y = names["x"].astype("float32") / 16, names["y"]
-        trained = names["FedLC"](names["network"]).train(model, {"x": x[y < 2], "y": y[y < 2]}, {})
-        change = abs(trained["2.weight"] - model["2.weight"]).max(1)
+        module, x, y = names["network"](), names["x"].astype("float32") / 16, names["y"]
+        model = {name: tensor.clone() for name, tensor in module.state_dict().items()}
+        trained = names["FedLC"]().train(model, {"x": x[y < 2], "y": y[y < 2]}, {}, mock.Mock(build_module=lambda _: module))
+        change = abs(trained["2.weight"] - model["2.weight"]).amax(1)
         self.assertGreater(change[:2].min(), 0.01)
         self.assertLess(change[2:].max(), 1e-6)
 

@@ -82,12 +82,11 @@ class Guide(unittest.TestCase):
         with torch.no_grad():
             return (module(torch.tensor(self.names["x_test"]).float()).argmax(1).numpy() == self.names["y_test"]).mean()
 
-    def test_one_call_trains_a_copy_of_the_module(self):
+    def test_one_call_trains_the_module(self):
         summary = self.names["fitted"].run.summary
         self.assertEqual(len(summary["agencies"]), 20)
         self.assertAlmostEqual(summary["test_accuracy"], float(re.search(r"```text\naccuracy (\S+)", self.text)[1]), delta=0.02)
         self.assertTrue(self.names["fitted"].report.is_file())
-        self.assertLess(self.accuracy(self.names["network"]), 0.3)
 
     def test_the_sweep_has_the_rows_and_plots_of_the_guide(self):
         table = self.names["results"].table
@@ -105,6 +104,12 @@ class Guide(unittest.TestCase):
         self.assertAlmostEqual(summary["test_accuracy"], self.accuracy(fitted.module), places=5)
         self.assertGreater(summary["test_accuracy"], 0.85)
 
+    def test_batch_normalisation_has_a_score_at_each_agency(self):
+        scores = self.names["ordinary"].run.agency_scores
+        self.assertEqual(list(scores["agency"]), ["north", "south", "west"])
+        self.assertGreater(scores["f1"].min(), 0.9)
+        self.assertFalse(self.names["ordinary"].runs_at_nodes)
+
     def test_the_callback_stops_the_run(self):
         accuracies = [float(each) for each in re.findall(r"^round \d+: .* accuracy (\S+)$", self.printed, re.MULTILINE)]
         self.assertIn(len(accuracies), range(2, 20))
@@ -114,7 +119,8 @@ class Guide(unittest.TestCase):
     def test_the_strategy_learns_in_fixed_steps(self):
         signed = self.names["signed"]
         self.assertGreater(signed.run.summary["test_accuracy"], 0.8)
-        steps = (signed.module[2].weight - self.names["network"][2].weight).detach().numpy() / 0.03
+        torch.manual_seed(1)
+        steps = (signed.module[2].weight - self.names["network"]()[2].weight).detach().numpy() / 0.03
         numpy.testing.assert_allclose(steps, steps.round(), atol=1e-3)
 
     def test_both_algorithms_learn_at_three_real_daemons(self):

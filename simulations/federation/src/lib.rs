@@ -10,6 +10,7 @@ pub mod error;
 pub mod evidence;
 pub mod integer_arguments;
 pub mod parallel;
+pub mod python;
 pub mod query;
 pub mod result_key;
 pub mod rounds;

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tributary_data::Assets;
+use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_training::compute::Device;
@@ -22,6 +23,7 @@ pub use tributary_training::TrainerKind;
 
 use crate::error::SimulationError;
 use crate::parallel::cores;
+use crate::python::{self, ModuleTrainer};
 
 /// Timeout of one call to a trainer process. It can be this long because the user can interrupt a simulation that
 /// hangs.
@@ -180,7 +182,7 @@ pub fn check(kind: TrainerKind, (model, data): (&ModelSpec, &DataSpec)) -> Resul
         return remote::transformers_program(None).map(drop);
     }
     let is_local = kind != TrainerKind::Reference && PROXY.get().is_none();
-    if is_local && trainers::needs_libtorch_trainer(model) {
+    if is_local && model.python_module().is_none() && trainers::needs_libtorch_trainer(model) {
         return remote::installed_program().map(drop);
     }
     Ok(())
@@ -196,7 +198,47 @@ pub fn make(
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
     // Agencies run in parallel, with one thread each.
+    make_with_module(kind, model, NonZeroUsize::MIN, assets)
+}
+
+/// Like [`make`], for the agencies of a job's rounds. The researcher's module takes part only if it may train this job.
+pub(crate) fn make_for_rounds(
+    kind: TrainerKind,
+    job: &JobSpec,
+    assets: &Assets,
+) -> Result<Box<dyn Trainer>, SimulationError> {
+    let model = (&job.model, &job.data);
+    if python::trains(job) {
+        make(kind, model, assets)
+    } else {
+        make_without_module(kind, model, assets)
+    }
+}
+
+/// Like [`make`], but the job's own network computes everything.
+///
+/// # Errors
+/// As [`make`].
+pub fn make_without_module(
+    kind: TrainerKind,
+    model: (&ModelSpec, &DataSpec),
+    assets: &Assets,
+) -> Result<Box<dyn Trainer>, SimulationError> {
     make_with(kind, model, NonZeroUsize::MIN, assets, true).map_err(SimulationError::Trainer)
+}
+
+/// Creates the trainer of a model's network, and joins it with the module that Python offers, if any.
+fn make_with_module(
+    kind: TrainerKind,
+    model: (&ModelSpec, &DataSpec),
+    threads: NonZeroUsize,
+    assets: &Assets,
+) -> Result<Box<dyn Trainer>, SimulationError> {
+    let make_network =
+        || make_with(kind, model, threads, assets, true).map_err(SimulationError::Trainer);
+    let Some(offer) = python::find_offer(model.0) else { return make_network() };
+    let network = model.0.python_module().is_none().then(make_network).transpose()?;
+    Ok(Box::new(ModuleTrainer::open(offer, model, network)?))
 }
 
 /// Like [`make`], but the trainer keeps records apart exactly as a node's does.
@@ -218,6 +260,13 @@ fn make_with(
     assets: &Assets,
     may_batch: bool,
 ) -> Result<Box<dyn Trainer>, String> {
+    if let Some(module) = model.0.python_module() {
+        return Err(format!(
+            "this model runs only as a PyTorch module: load it with tributary.load(module, FOLDER), and call that module. Its \
+             export has failed: {}",
+            module.reason
+        ));
+    }
     let machine = machine(kind);
     announce(&machine, model);
     if !machine.uses_transformers(model, None) {
@@ -250,7 +299,7 @@ pub fn make_multithreaded(
     model: (&ModelSpec, &DataSpec),
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
-    make_with(kind, model, cores(), assets, true).map_err(SimulationError::Trainer)
+    make_with_module(kind, model, cores(), assets)
 }
 
 /// Returns whether the trainer program was built, so that tests can be skipped without it.

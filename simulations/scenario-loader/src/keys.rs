@@ -3,8 +3,19 @@
 use toml::Table;
 
 /// Keys of a scenario file that configure a sweep.
-pub const SWEEP_KEYS: [&str; 9] =
-    ["seeds", "same_start", "compare", "comparisons", "passes", "sites", "curve", "quick", "vary"];
+pub const SWEEP_KEYS: [&str; 11] = [
+    "seeds",
+    "same_start",
+    "compare",
+    "comparisons",
+    "passes",
+    "baselines",
+    "networks",
+    "sites",
+    "curve",
+    "quick",
+    "vary",
+];
 
 /// Job settings that a sweep may name without their section.
 pub const SHORTHAND_KEYS: [(&str, &[&str]); 2] = [

@@ -21,7 +21,7 @@ fn options(out: &Path, text: &str, jobs: usize) -> Options {
     std::fs::write(&file, format!("scenario = {scenario:?}\n{text}")).unwrap();
     let jobs = NonZeroUsize::new(jobs).unwrap();
     let (out, quick) = (out.to_owned(), false);
-    Options { file, out, seeds: None, jobs, task: None, quick }
+    Options { file, out, seeds: None, jobs, task: None, quick, show_withheld: false }
 }
 
 /// Runs the sweep, and returns its results table and status messages, or the error.
@@ -168,7 +168,8 @@ fn example_sweep_file_gives_a_complete_table() {
     let dir = tempfile::tempdir().unwrap();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sweep/toy.toml");
     let (out, jobs) = (dir.path().to_owned(), NonZeroUsize::MIN);
-    let options = Options { file, out, seeds: None, jobs, task: None, quick: true };
+    let options =
+        Options { file, out, seeds: None, jobs, task: None, quick: true, show_withheld: false };
     let table = experiment::run(&options, TrainerKind::Reference, &|_| ()).unwrap().unwrap();
     // The header, two baselines, one row without noise, and two privacy modes at four epsilons.
     assert_eq!(

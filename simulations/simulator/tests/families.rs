@@ -134,6 +134,7 @@ fn with_local_steps(mut job: JobSpec, learning_rate: f32) -> JobSpec {
     job.privacy.clip_norm = 50.0;
     job.training.local = Some(LocalSpec {
         epochs: 2,
+        steps: None,
         batch_size: 64,
         learning_rate,
         momentum: 0.0,

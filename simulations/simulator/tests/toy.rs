@@ -335,6 +335,7 @@ fn scaffold_survives_dropouts_and_verifies() {
         job.training.momentum = 0.0;
         job.training.local = Some(LocalSpec {
             epochs: 2,
+            steps: None,
             batch_size: 64,
             learning_rate: 0.2,
             momentum: 0.0,
@@ -377,6 +378,7 @@ fn personalised_layer_stays_at_each_agency() {
         job.training.personal = vec!["layers.1".into()];
         job.training.local = Some(LocalSpec {
             epochs: 2,
+            steps: None,
             batch_size: 64,
             learning_rate: 0.2,
             momentum: 0.0,
@@ -434,6 +436,7 @@ fn every_privacy_mode_runs_and_verifies() {
                     job.training.momentum = 0.0;
                     job.training.local = Some(LocalSpec {
                         epochs: 2,
+                        steps: None,
                         batch_size: 64,
                         learning_rate: 0.2,
                         momentum: 0.0,

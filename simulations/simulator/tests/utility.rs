@@ -282,8 +282,14 @@ fn cnn_beats_softmax_regression_on_a_digit_subset() {
         let mut trainer = trainer.unwrap();
         let initial = ParameterLayout::from_model(&model, inputs, 10).initial_parameters(1);
         let optimiser = Optimiser::Adam { learning_rate: 0.005 };
-        let settings =
-            LocalTraining { epochs: 12, batch_size: 64, optimiser, seed: 1, proximal: 0.0 };
+        let settings = LocalTraining {
+            epochs: 12,
+            steps: None,
+            batch_size: 64,
+            optimiser,
+            seed: 1,
+            proximal: 0.0,
+        };
         let trained = train(trainer.as_mut(), &sources, &norm, initial, &settings).unwrap();
         let rows = all_rows(&tables.test);
         let measured = evaluate(trainer.as_mut(), &trained, &tables.test, &rows, &norm).unwrap();

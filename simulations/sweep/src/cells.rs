@@ -50,6 +50,8 @@ pub struct ResultCache(PathBuf);
 /// The outcome of a finished federation.
 #[derive(Debug)]
 pub struct TrainedFederation {
+    /// What a strategy's method `evaluate` has returned.
+    pub strategy_scores: rounds::AgencyScores,
     /// The run as recomputed and verified from its evidence (manifest, job log and sums).
     pub replay: Replay,
     /// Each agency's personalised model; empty if all tensors are shared.
@@ -238,6 +240,7 @@ impl ResultCache {
             epsilon,
             warnings: outcome.warnings(),
             round_millis: outcome.round_millis,
+            strategy_scores: outcome.strategy_scores,
         })
     }
 

@@ -123,6 +123,7 @@ impl Builder {
                 .then(|| StoredRows::new(words_width, Box::new(MemoryRows::default()))),
             frozen: None,
             window_hashes: OnceLock::new(),
+            source_rows: None,
             arrays: arrays.collect(),
             // A language model's token windows belong to no fairness group.
             groups: ChunkedRows::new(if spec.is_language_model() { 0 } else { spec.groups.len() }),

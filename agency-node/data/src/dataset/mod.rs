@@ -106,6 +106,8 @@ pub struct Dataset {
     /// The range of a numeric or count label. The label's value is stored at the end of the record's row in `numerics`.
     label_range: Option<LabelRange>,
     max_records: u64,
+    /// In a simulation, the row of each record in the table from which it was partitioned, if that is known.
+    pub source_rows: Option<Vec<u32>>,
 }
 
 /// Counts of how a category column matches the job's list of values. Missing cells are not counted.

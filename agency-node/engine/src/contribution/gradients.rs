@@ -8,8 +8,12 @@ use tributary_dp::SecretRng;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::{Centre, ModelState, OperationPlan};
 use tributary_training::batch::SUM_GROUP_ROWS;
+use tributary_training::local::Source;
+use tributary_training::module::{BatchGradient, ModuleTraining};
 use tributary_training::positions::Positions;
-use tributary_training::{Batch, ClippedSum, MICROBATCH, Rows, SelectedUnits, Trainer};
+use tributary_training::{
+    Batch, ClippedSum, MICROBATCH, Rows, SelectedUnits, Trainer, TrainerError,
+};
 
 use super::{ContributionError, LocalSum};
 
@@ -57,6 +61,9 @@ pub(super) fn sum_chunks(
     mut placement: Option<Placement>,
 ) -> Result<LocalSum, ContributionError> {
     let clip_norm = operation.clip_norm_at(state);
+    if let Some(module) = trainer.module_training() {
+        return sum_batch(operation, data, module, state, &chunks);
+    }
     let mut selected = SelectedUnits::default();
     // Some trainers compute the sum directly from the dataset's table of records (`table_sum`). The others receive the
     // rows chunk by chunk below.
@@ -113,6 +120,34 @@ pub(super) fn sum_chunks(
     let values = total.unwrap_or_else(|| vec![0.0; trainer.sum_len()]);
     let sum = BoundedSum::trust_gradients(values, clip_norm, unclipped, units);
     Ok(LocalSum { non_finite, ..sum.into() })
+}
+
+/// Takes the sample as one batch of a researcher's module. Every record counts with the batch's gradient, which is clipped to the
+/// range of the encoding. That bounds no record's influence, so a job with noise is refused.
+fn sum_batch(
+    operation: &OperationPlan,
+    dataset: &Dataset,
+    module: &mut dyn ModuleTraining,
+    state: &ModelState,
+    chunks: &[UnitChunk],
+) -> Result<LocalSum, ContributionError> {
+    if operation.release().is_some() {
+        let what = "clip each record's gradient";
+        return Err(TrainerError::Unsupported { trainer: "python", what }.into());
+    }
+    let rows = Vec::from_iter(chunks.iter().flat_map(|chunk| &chunk.rows).copied());
+    let model = (&state.parameters[..], &state.normalisation);
+    let BatchGradient { values, skipped } =
+        module.gradient(model, Source { dataset, rows: &rows })?;
+    let (clip_norm, used) = (operation.clip_norm_at(state), rows.len().saturating_sub(skipped));
+    let norm = values.iter().map(|value| f64::from(*value).powi(2)).sum::<f64>().sqrt();
+    let factor = used as f64 * (clip_norm / norm).min(1.0);
+    let clipped = if norm > clip_norm { used } else { 0 };
+    let (unclipped, units) =
+        if operation.counts_only_clipped { (0, clipped) } else { (used - clipped, used) };
+    let sum = values.iter().map(|value| f64::from(*value) * factor).collect();
+    let sum = BoundedSum::trust_gradients(sum, clip_norm, unclipped, units);
+    Ok(LocalSum { non_finite: skipped, ..sum.into() })
 }
 
 fn add_to(total: &mut Option<Vec<f64>>, terms: Vec<f64>) {

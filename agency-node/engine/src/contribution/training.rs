@@ -5,11 +5,9 @@ use rand_core::RngCore as _;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::Measurement;
 use tributary_job::calibration::TAIL_LEN;
-use tributary_job::spec::{LocalSpec, OptimiserKind};
+use tributary_job::spec::LocalSpec;
 use tributary_training::TrainerError;
-use tributary_training::local::{
-    Correction, LocalTraining, Optimiser, Source, Trained, train_skipping,
-};
+use tributary_training::local::{LocalTraining, Source, Trained, train_skipping};
 use tributary_training::positions::Positions;
 
 use super::gradients::{draw_chunks, sum_chunks};
@@ -101,28 +99,16 @@ fn local_update(
 ) -> Result<LocalSum, ContributionError> {
     let RoundInput { operation, data, state, full_parameters, variates, round, .. } = *input;
     let clip_norm = operation.clip_norm_at(state);
-    let learning_rate = local.learning_rate_at(round);
-    let optimiser = match local.optimiser {
-        OptimiserKind::Sgd => Optimiser::Sgd { learning_rate, momentum: local.momentum },
-        OptimiserKind::Adam => Optimiser::Adam { learning_rate },
-    };
-    let settings = LocalTraining {
-        epochs: local.epochs,
-        batch_size: local.batch_size as usize,
-        optimiser,
-        seed: input.rng.next_u64(),
-        proximal: local.proximal,
-    };
+    let mut settings = LocalTraining::from_spec(local, round, input.rng.next_u64());
+    settings.steps = variates.map(|variates| variates.steps).or(settings.steps);
     let source = Source { dataset: data, rows };
-    let shift = variates.map(scaffold::ControlVariates::shift);
-    let correction = variates.zip(shift.as_deref());
-    let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
+    let shift = variates.map(scaffold::ControlVariates::shift).unwrap_or_default();
     let (norm, start) = (&state.normalisation, full_parameters);
     let trained = match input.custom_training {
         Some(train) => train(start, source).map(|parameters| Trained { parameters, skipped: 0 }),
-        None => train_skipping(input.trainer, source, norm, start, &settings, correction),
+        None => train_skipping(input.trainer, source, norm, start, &settings, &shift),
     };
-    let Trained { parameters: trained_parameters, skipped } = match trained {
+    let Trained { parameters: mut trained_parameters, skipped } = match trained {
         Ok(trained) => trained,
         Err(TrainerError::NonFinite) => {
             let diverged = vec![f64::NAN; state.parameters.len()];
@@ -131,14 +117,17 @@ fn local_update(
         }
         Err(other) => return Err(other.into()),
     };
+    // A strategy's further values follow its model, as their changes. One vector holds both, so one clip bounds both.
+    let shared_changes = trained_parameters.split_off(start.len().min(trained_parameters.len()));
     let (trained_parameters, client_state) =
         personal::split_parameters(operation, trained_parameters)?;
     // The update is the old minus the new parameters, so it has the sign of a gradient.
     let change = |(a, b): (&f32, &f32)| f64::from(*a) - f64::from(*b);
-    let values: Vec<f64> = match variates {
+    let mut values: Vec<f64> = match variates {
         Some(variates) if rows.is_empty() => variates.update_without_records(),
         _ => state.parameters.iter().zip(&trained_parameters).map(change).collect(),
     };
+    values.extend(shared_changes.iter().map(|change| -f64::from(*change)));
     let (sum, finite) = BoundedSum::from_agency_update(values, clip_norm);
     let weight = input.job.and_then(|(job, index)| {
         let records = job.manifest().roster.get(index)?.declared_records;

@@ -9,7 +9,7 @@ use tributary_training::local::Source;
 use super::padding::ComputedRows;
 
 /// Local training by a simulation's strategy: from the shared parameters and the agency's training records to the trained
-/// parameters. The result is untrusted, and is clipped like that of the built-in training.
+/// parameters, followed by the changes of its shared values. The result is untrusted, and is clipped like that of the built-in training.
 pub type CustomTraining<'a> = &'a dyn Fn(&[f32], Source<'_>) -> Result<Vec<f32>, TrainerError>;
 
 /// The attempt for which a vector is computed.

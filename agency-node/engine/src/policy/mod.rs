@@ -398,7 +398,8 @@ impl Policy {
             );
             return refuse(text);
         }
-        let epochs = spec.training.local.map_or(0, |local| local.epochs);
+        let epochs =
+            spec.training.local.map_or(0, |local| local.passes_over(plan.main().max_records));
         if epochs > self.max_local_epochs {
             let text = format!(
                 "the job has {epochs} local epochs; the policy allows at most {}",

@@ -361,7 +361,7 @@ fn has_base(model: &ModelSpec) -> bool {
 }
 
 /// Computes the feature normalisation from the noise-free means and variances of the pooled datasets.
-fn exact_normalisation(sources: &[Source<'_>]) -> Normalisation {
+pub fn exact_normalisation(sources: &[Source<'_>]) -> Normalisation {
     let mut sums: Vec<f64> = Vec::new();
     for Source { dataset, rows } in sources {
         let dataset_sums = dataset.statistics_contribution(rows);

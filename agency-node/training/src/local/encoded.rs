@@ -46,7 +46,7 @@ impl EncodedRecords {
             self.copy_rows(&self.inputs, records, inputs);
             self.copy_rows(&self.targets, records, targets);
         };
-        descend(trainer, &mut order, (&mut read, self.rows_in_memory), initial, settings, None)
+        descend(trainer, &mut order, (&mut read, self.rows_in_memory), initial, settings, &[])
     }
 
     /// Replaces `out` by the given records' rows of `values`.

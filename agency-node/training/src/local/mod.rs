@@ -5,16 +5,18 @@
 //! leaves an agency. Training is deterministic for a given seed and trainer.
 
 mod encoded;
+mod order;
 mod skipping;
 mod steps;
 pub mod validated;
 
-use rand_chacha::ChaCha20Rng;
-use rand_core::{RngCore, SeedableRng};
 use tributary_job::Normalisation;
+use tributary_job::spec::{LocalSpec, OptimiserKind};
 
 use crate::batch::{Batch, MICROBATCH, Rows};
+use crate::module::{Descent, ModuleTraining};
 use crate::trainer::{Trainer, TrainerError};
+use order::BatchOrder;
 use steps::{ShuffledBatches, gather};
 
 pub use crate::selected_units::Source;
@@ -28,6 +30,8 @@ const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
 pub struct LocalTraining {
     /// Passes over the records.
     pub epochs: u32,
+    /// The exact number of steps, which replaces `epochs`.
+    pub steps: Option<u32>,
     /// Records per step; at least 1. Multiples of [`crate::MICROBATCH`] need no padding rows.
     pub batch_size: usize,
     /// Update rule on the mean gradient.
@@ -36,6 +40,20 @@ pub struct LocalTraining {
     pub seed: u64,
     /// The coefficient mu of FedProx's proximal term `mu / 2 |w - initial|^2`; 0 disables it.
     pub proximal: f32,
+}
+
+impl LocalTraining {
+    /// Returns a job's settings for a training round, which is counted from 0.
+    #[must_use]
+    pub fn from_spec(local: &LocalSpec, round: u32, seed: u64) -> Self {
+        let learning_rate = local.learning_rate_at(round);
+        let optimiser = match local.optimiser {
+            OptimiserKind::Sgd => Optimiser::Sgd { learning_rate, momentum: local.momentum },
+            OptimiserKind::Adam => Optimiser::Adam { learning_rate },
+        };
+        let LocalSpec { epochs, steps, batch_size, proximal, .. } = *local;
+        Self { epochs, steps, batch_size: batch_size as usize, optimiser, seed, proximal }
+    }
 }
 
 /// An update rule.
@@ -55,15 +73,6 @@ pub enum Optimiser {
     },
 }
 
-/// SCAFFOLD's correction of local training (Karimireddy et al. 2020, "SCAFFOLD", Algorithm 1, line 10).
-#[derive(Debug, Clone, Copy)]
-pub struct Correction<'a> {
-    /// The server's control variate minus the client's (`c - c_i`), which is added to the mean gradient of every step.
-    pub shift: &'a [f64],
-    /// Exact number of steps, which overrides the number of epochs.
-    pub steps: u32,
-}
-
 /// Trains on the records of all sources, starting from the parameters `initial`, and returns the trained parameters.
 /// With no records or no epochs, returns `initial` unchanged.
 ///
@@ -76,34 +85,36 @@ pub fn train(
     initial: Vec<f32>,
     settings: &LocalTraining,
 ) -> Result<Vec<f32>, TrainerError> {
-    train_corrected(trainer, sources, norm, initial, settings, None)
+    train_shifted(trainer, sources, norm, initial, settings, &[])
 }
 
-/// As [`train`], with an optional SCAFFOLD correction.
+/// As [`train`]. Unless `shift` is empty, it is added to the mean gradient of every step, as SCAFFOLD adds `c - c_i` (Karimireddy
+/// et al. 2020, Algorithm 1, line 10).
 ///
 /// # Errors
 /// As [`train`].
-fn train_corrected(
+fn train_shifted(
     trainer: &mut dyn Trainer,
     sources: &[Source<'_>],
     norm: &Normalisation,
     mut initial: Vec<f32>,
     settings: &LocalTraining,
-    correction: Option<Correction<'_>>,
+    shift: &[f64],
 ) -> Result<Vec<f32>, TrainerError> {
+    if let Some(module) = trainer.module_training() {
+        return Ok(train_module(module, sources, norm, &initial, settings, shift)?.parameters);
+    }
     // Pairs of source index and row. The vector is preallocated, because growing would copy it.
     let mut order: Vec<(u32, u32)> =
         Vec::with_capacity(sources.iter().map(|source| source.rows.len()).sum());
     for (i, source) in (0..).zip(sources) {
         order.extend(source.rows.iter().map(|row| (i, *row)));
     }
-    let has_proximal_term = settings.proximal > 0.0;
-    if let (Optimiser::Sgd { learning_rate, momentum: 0.0 }, None, false) =
-        (settings.optimiser, correction, has_proximal_term)
+    let is_plain = shift.is_empty() && settings.proximal == 0.0;
+    if let (Optimiser::Sgd { learning_rate, momentum: 0.0 }, true) = (settings.optimiser, is_plain)
     {
-        let mut rng = ChaCha20Rng::seed_from_u64(settings.seed);
-        let sizes = (settings.epochs, settings.batch_size.max(1));
-        let mut steps = ShuffledBatches::new((sources, norm), &mut order, &mut rng, sizes);
+        let mut steps =
+            ShuffledBatches::new((sources, norm), BatchOrder::new(&mut order, settings));
         if trainer.try_local_sgd(&mut initial, learning_rate, &mut steps)? {
             return Ok(initial);
         }
@@ -113,7 +124,23 @@ fn train_corrected(
         gather(sources, norm, records, (&mut rows, inputs, labels));
     };
     let reader = (&mut read as &mut Reader<'_, _>, rows_in_memory(sources));
-    descend(trainer, &mut order, reader, initial, settings, correction)
+    descend(trainer, &mut order, reader, initial, settings, shift)
+}
+
+/// As [`train_shifted`], by a researcher's module, which gets the same batches as a trainer would.
+fn train_module(
+    module: &mut dyn ModuleTraining,
+    sources: &[Source<'_>],
+    normalisation: &Normalisation,
+    initial: &[f32],
+    settings: &LocalTraining,
+    shift: &[f64],
+) -> Result<Trained, TrainerError> {
+    let count: usize = sources.iter().map(|source| source.rows.len()).sum();
+    let mut positions = Vec::from_iter(0..count as u32);
+    let mut order = BatchOrder::new(&mut positions, settings);
+    let batches = std::iter::from_fn(|| order.next_batch().map(<[u32]>::to_vec)).collect();
+    module.descend(initial, &Descent { sources, normalisation, batches, settings, shift })
 }
 
 /// Overwrites two buffers with the inputs and the labels of some records.
@@ -124,53 +151,42 @@ fn rows_in_memory(sources: &[Source<'_>]) -> usize {
     sources.iter().map(|source| source.dataset.rows_per_call()).fold(MAX_ROWS_IN_MEMORY, usize::min)
 }
 
-/// As [`train_corrected`], on the records in `order`, of which `read` is given at most `rows_in_memory` at a time.
+/// As [`train_shifted`], on the records in `order`, of which `read` is given at most `rows_in_memory` at a time.
 fn descend<Record>(
     trainer: &mut dyn Trainer,
     order: &mut [Record],
     (read, rows_in_memory): (&mut Reader<'_, Record>, usize),
     initial: Vec<f32>,
     settings: &LocalTraining,
-    correction: Option<Correction<'_>>,
+    shift: &[f64],
 ) -> Result<Vec<f32>, TrainerError> {
-    let mut rng = ChaCha20Rng::seed_from_u64(settings.seed);
     let has_proximal_term = settings.proximal > 0.0;
     let (mut parameters, initial) =
         if has_proximal_term { (initial.clone(), initial) } else { (initial, Vec::new()) };
-    let batch = settings.batch_size.max(1);
-    let shift = correction.map_or(&[][..], |correction| correction.shift);
-    let mut steps_left = correction.map(|correction| correction.steps as usize);
-    let epochs = correction.map_or(settings.epochs, |correction| {
-        correction.steps.div_ceil(u32::try_from(order.len().div_ceil(batch)).unwrap_or(1).max(1))
-    });
     let mut state = OptimiserState::new(settings.optimiser, parameters.len());
     let (mut inputs, mut labels) = (Vec::new(), Vec::new());
-    for _ in 0..epochs {
-        shuffle(order, &mut rng);
-        for step in order.chunks(batch).take(steps_left.unwrap_or(usize::MAX)) {
-            let mut total = vec![0.0; parameters.len()];
-            // A large batch is copied into the input buffer in parts.
-            for group in step.chunks(rows_in_memory) {
-                read(group, &mut inputs, &mut labels);
-                let batch = Batch::new(Rows::new(&inputs, inputs.len() / group.len())?, &labels)?;
-                let sum = trainer.gradient_sum(&parameters, &batch)?;
-                total.iter_mut().zip(&sum).for_each(|(t, s)| *t += s);
-            }
-            if has_proximal_term {
-                // `total` is a sum over the batch, not a mean, so mu is multiplied by the number of records.
-                let mu = f64::from(settings.proximal) * step.len() as f64;
-                for ((t, p), start) in total.iter_mut().zip(&parameters).zip(&initial) {
-                    *t += mu * (f64::from(*p) - f64::from(*start));
-                }
-            }
-            let records = step.len() as f64;
-            for (t, shift) in total.iter_mut().zip(shift) {
-                *t += records * shift;
-            }
-            state.apply(&mut parameters, &total, records);
+    let mut order = BatchOrder::new(order, settings);
+    while let Some(step) = order.next_batch() {
+        let mut total = vec![0.0; parameters.len()];
+        // A large batch is copied into the input buffer in parts.
+        for group in step.chunks(rows_in_memory) {
+            read(group, &mut inputs, &mut labels);
+            let batch = Batch::new(Rows::new(&inputs, inputs.len() / group.len())?, &labels)?;
+            let sum = trainer.gradient_sum(&parameters, &batch)?;
+            total.iter_mut().zip(&sum).for_each(|(t, s)| *t += s);
         }
-        steps_left =
-            steps_left.map(|steps_left| steps_left.saturating_sub(order.len().div_ceil(batch)));
+        if has_proximal_term {
+            // `total` is a sum over the batch, not a mean, so mu is multiplied by the number of records.
+            let mu = f64::from(settings.proximal) * step.len() as f64;
+            for ((t, p), start) in total.iter_mut().zip(&parameters).zip(&initial) {
+                *t += mu * (f64::from(*p) - f64::from(*start));
+            }
+        }
+        let records = step.len() as f64;
+        for (t, shift) in total.iter_mut().zip(shift) {
+            *t += records * shift;
+        }
+        state.apply(&mut parameters, &total, records);
     }
     Ok(parameters)
 }
@@ -223,17 +239,12 @@ impl OptimiserState {
     }
 }
 
-/// Shuffles with the Fisher-Yates algorithm. Each index is drawn from `0..n` as `(word * n) >> 64` for a random 64-bit
-/// `word`, with a bias below `n / 2^64`. That suffices for ordering batches, but must not be used for privacy.
-fn shuffle<T>(items: &mut [T], rng: &mut ChaCha20Rng) {
-    for i in (1..items.len()).rev() {
-        let wide = u128::from(rng.next_u64()) * (i as u128 + 1);
-        items.swap(i, (wide >> 64) as usize);
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use rand_chacha::ChaCha20Rng;
+    use rand_core::{RngCore, SeedableRng};
+
+    use super::order::shuffle;
     use super::*;
     use crate::built_in::BuiltInTrainer;
     use crate::scoring::evaluation::evaluate;
@@ -272,8 +283,14 @@ mod tests {
             Optimiser::Sgd { learning_rate: 0.3, momentum: 0.9 },
             Optimiser::Adam { learning_rate: 0.02 },
         ] {
-            let settings =
-                LocalTraining { epochs: 15, batch_size: 128, optimiser, seed: 1, proximal: 0.0 };
+            let settings = LocalTraining {
+                epochs: 15,
+                steps: None,
+                batch_size: 128,
+                optimiser,
+                seed: 1,
+                proximal: 0.0,
+            };
             let (fit, held_out) = rows.split_at(1500);
             let halves = fit.split_at(700);
             let sources = [
@@ -308,8 +325,14 @@ mod tests {
         let mut trainer = BuiltInTrainer::new(&model, 2, 1);
         let mut distance = |proximal| {
             let optimiser = Optimiser::Sgd { learning_rate: 0.1, momentum: 0.0 };
-            let settings =
-                LocalTraining { epochs: 20, batch_size: 64, optimiser, seed: 1, proximal };
+            let settings = LocalTraining {
+                epochs: 20,
+                steps: None,
+                batch_size: 64,
+                optimiser,
+                seed: 1,
+                proximal,
+            };
             let source = Source { dataset: &data, rows: &rows };
             let trained =
                 train(&mut trainer, &[source], &norm, initial.clone(), &settings).unwrap();
@@ -334,23 +357,25 @@ mod tests {
         let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
         let mut trainer = BuiltInTrainer::new(&model, 2, 1);
         let optimiser = Optimiser::Sgd { learning_rate: 0.5, momentum: 0.0 };
-        let mut run = |epochs, batch_size, rows: &[u32], correction| {
-            let settings = LocalTraining { epochs, batch_size, optimiser, seed: 1, proximal: 0.0 };
+        let mut run = |epochs, batch_size, rows: &[u32], correction: Option<(&[f64], u32)>| {
+            let (shift, steps) = correction.unzip();
+            let settings =
+                LocalTraining { epochs, steps, batch_size, optimiser, seed: 1, proximal: 0.0 };
             let source = [Source { dataset: &data, rows }];
-            train_corrected(&mut trainer, &source, &norm, initial.clone(), &settings, correction)
-                .unwrap()
+            let shift = shift.unwrap_or_default();
+            train_shifted(&mut trainer, &source, &norm, initial.clone(), &settings, shift).unwrap()
         };
         let uncorrected = run(1, 100, &rows, None);
         let shift = [2.0, -1.0, 0.0];
-        // `steps: 1` overrides the 9 epochs. The expected differences are the shift times the learning rate of 0.5.
-        let shifted = run(9, 100, &rows, Some(Correction { shift: &shift, steps: 1 }));
+        // One step overrides the 9 epochs. The expected differences are the shift times the learning rate of 0.5.
+        let shifted = run(9, 100, &rows, Some((&shift, 1)));
         for ((a, b), expected) in uncorrected.iter().zip(&shifted).zip([1.0, -0.5, 0.0]) {
             assert!((a - b - expected).abs() < 1e-6, "{a} {b} {expected}");
         }
         // Each epoch has four batches, the last of them partial, so two epochs equal eight steps and differ from
         // seven.
         let zero_shift = [0.0; 3];
-        let steps = |steps| Some(Correction { shift: &zero_shift, steps });
+        let steps = |steps| Some((&zero_shift[..], steps));
         let two_epochs = run(2, 32, &rows, None);
         // Uncorrected training takes another code path, which rounds differently.
         let near = |a: &[f32], b: &[f32]| a.iter().zip(b).all(|(a, b)| (a - b).abs() < 1e-5);
@@ -373,8 +398,14 @@ mod tests {
         let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
         let mut trainer = BuiltInTrainer::new(&model, 2, 1);
         let optimiser = Optimiser::Sgd { learning_rate: f32::MAX, momentum: 0.9 };
-        let settings =
-            LocalTraining { epochs: 9, batch_size: 8, optimiser, seed: 1, proximal: 0.0 };
+        let settings = LocalTraining {
+            epochs: 9,
+            steps: None,
+            batch_size: 8,
+            optimiser,
+            seed: 1,
+            proximal: 0.0,
+        };
         let mut run = |rows| {
             let source = Source { dataset: &data, rows };
             train(&mut trainer, &[source], &norm, initial.clone(), &settings)

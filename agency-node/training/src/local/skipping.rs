@@ -6,7 +6,7 @@
 use tributary_job::Normalisation;
 
 use super::steps::gather;
-use super::{Correction, LocalTraining, Source, rows_in_memory, train_corrected};
+use super::{LocalTraining, Source, rows_in_memory, train_module, train_shifted};
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Trainer, TrainerError};
 
@@ -22,7 +22,8 @@ pub struct Trained {
     pub skipped: usize,
 }
 
-/// As [`train`](super::train) with an optional SCAFFOLD correction, without the records whose gradient at `initial` is not finite.
+/// As [`train`](super::train) with SCAFFOLD's `shift`, which may be empty, and without
+/// the records whose gradient at `initial` is not finite.
 ///
 /// # Errors
 /// [`TrainerError::NonFinite`] if training on the other records diverges too. If most records lack a finite gradient, the model
@@ -33,9 +34,12 @@ pub fn train_skipping(
     norm: &Normalisation,
     initial: &[f32],
     settings: &LocalTraining,
-    correction: Option<Correction<'_>>,
+    shift: &[f64],
 ) -> Result<Trained, TrainerError> {
-    match train_corrected(trainer, &[source], norm, initial.to_vec(), settings, correction) {
+    if let Some(module) = trainer.module_training() {
+        return train_module(module, &[source], norm, initial, settings, shift);
+    }
+    match train_shifted(trainer, &[source], norm, initial.to_vec(), settings, shift) {
         Err(TrainerError::NonFinite) => {}
         other => return other.map(|parameters| Trained { parameters, skipped: 0 }),
     }
@@ -45,8 +49,7 @@ pub fn train_skipping(
         return Err(TrainerError::NonFinite);
     }
     let usable = [Source { rows: &rows, ..source }];
-    let parameters =
-        train_corrected(trainer, &usable, norm, initial.to_vec(), settings, correction)?;
+    let parameters = train_shifted(trainer, &usable, norm, initial.to_vec(), settings, shift)?;
     Ok(Trained { parameters, skipped })
 }
 
@@ -111,10 +114,16 @@ mod tests {
         let mut trainer = BuiltInTrainer::new(&model, 1, 3);
         let mut run = |rows: &[u32], learning_rate| {
             let optimiser = Optimiser::Sgd { learning_rate, momentum: 0.5 };
-            let settings =
-                LocalTraining { epochs: 2, batch_size: 32, optimiser, seed: 1, proximal: 0.0 };
+            let settings = LocalTraining {
+                epochs: 2,
+                steps: None,
+                batch_size: 32,
+                optimiser,
+                seed: 1,
+                proximal: 0.0,
+            };
             let source = Source { dataset: &data, rows };
-            train_skipping(&mut trainer, source, &norm, &initial, &settings, None)
+            train_skipping(&mut trainer, source, &norm, &initial, &settings, &[])
         };
         let all = Vec::from_iter(0..600);
         let others = Vec::from_iter((0..600).filter(|row| !strays.contains(row)));

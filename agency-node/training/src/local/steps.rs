@@ -1,11 +1,9 @@
 //! Shuffled batches of local training, for trainers with built-in gradient descent.
 
-use std::ops::Range;
-
-use rand_chacha::ChaCha20Rng;
 use tributary_job::Normalisation;
 
-use super::{Source, shuffle};
+use super::Source;
+use super::order::BatchOrder;
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Batches, TrainerError};
 use tributary_data::dataset::Dataset;
@@ -16,13 +14,7 @@ pub(super) struct ShuffledBatches<'a> {
     sources: &'a [Source<'a>],
     norm: &'a Normalisation,
     /// Pairs of source index and row.
-    order: &'a mut [(u32, u32)],
-    rng: &'a mut ChaCha20Rng,
-    /// Number of epochs that have not yet started.
-    epochs: u32,
-    batch_size: usize,
-    /// Number of records consumed in the current epoch.
-    consumed: usize,
+    order: BatchOrder<'a, (u32, u32)>,
     /// Scratch buffer for the row indices of consecutive records from one source.
     rows: Vec<u32>,
     inputs: Vec<f32>,
@@ -30,43 +22,22 @@ pub(super) struct ShuffledBatches<'a> {
 }
 
 impl<'a> ShuffledBatches<'a> {
-    /// Creates a batch source that makes `epochs` passes over the records, in batches of `batch_size` records.
     pub(super) fn new(
         (sources, norm): (&'a [Source<'a>], &'a Normalisation),
-        order: &'a mut [(u32, u32)],
-        rng: &'a mut ChaCha20Rng,
-        (epochs, batch_size): (u32, usize),
+        order: BatchOrder<'a, (u32, u32)>,
     ) -> Self {
-        // Start as if an epoch had just ended, so that the records are shuffled before the first batch.
-        let consumed = order.len();
-        let (rows, inputs, labels) = (Vec::new(), Vec::new(), Vec::new());
-        Self { sources, norm, order, rng, epochs, batch_size, consumed, rows, inputs, labels }
-    }
-
-    /// Returns the next batch's range in `order`, or `None` after the last batch.
-    fn next_range(&mut self) -> Option<Range<usize>> {
-        if self.consumed >= self.order.len() {
-            if self.epochs == 0 || self.order.is_empty() {
-                return None;
-            }
-            self.epochs -= 1;
-            self.consumed = 0;
-            shuffle(self.order, self.rng);
-        }
-        let start = self.consumed;
-        self.consumed = self.order.len().min(start + self.batch_size);
-        Some(start..self.consumed)
+        Self { sources, norm, order, rows: Vec::new(), inputs: Vec::new(), labels: Vec::new() }
     }
 }
 
 impl Batches for ShuffledBatches<'_> {
     fn max_rows(&self) -> usize {
-        self.batch_size.min(self.order.len())
+        self.order.max_len()
     }
 
     fn next(&mut self) -> Result<Option<Batch<'_>>, TrainerError> {
-        let Some(step) = self.next_range() else { return Ok(None) };
-        let (count, step) = (step.len(), &self.order[step]);
+        let Some(step) = self.order.next_batch() else { return Ok(None) };
+        let count = step.len();
         gather(self.sources, self.norm, step, (&mut self.rows, &mut self.inputs, &mut self.labels));
         let rows = Rows::new(&self.inputs, self.inputs.len() / count)?;
         Batch::new(rows, &self.labels).map(Some)
@@ -77,10 +48,10 @@ impl Batches for ShuffledBatches<'_> {
         inputs: &mut SparseRows,
     ) -> Result<Option<(usize, &[f32])>, TrainerError> {
         inputs.clear();
-        let Some(step) = self.next_range() else { return Ok(None) };
+        let Some(step) = self.order.next_batch() else { return Ok(None) };
         let (norm, buffers) = (self.norm, (&mut self.rows, &mut self.labels));
         let mut width = 0;
-        for_each_source((self.sources, norm), &self.order[step], buffers, |dataset, rows| {
+        for_each_source((self.sources, norm), step, buffers, |dataset, rows| {
             dataset.add_sparse_features(rows, norm, inputs);
             width = dataset.input_width();
         });

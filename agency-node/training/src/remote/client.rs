@@ -491,7 +491,8 @@ impl Trainer for RemoteTrainer {
     }
 
     fn own_metric_count(&self) -> usize {
-        self.network.model.own_metric_names().count()
+        let model = &self.network.model;
+        model.own_metric_names().count() - model.whole_metrics().len()
     }
 
     fn network_values(

@@ -114,6 +114,10 @@ impl Scores {
         test: Source<'_>,
         parts: &[Vec<u32>],
     ) -> Result<Self, TrainerError> {
+        if let Some(module) = trainer.module_scoring() {
+            let (whole, parts) = module.score((parameters, norm), test, parts)?;
+            return Ok(Self { whole, parts, ..Self::default() });
+        }
         let Source { dataset, rows } = test;
         if data.class_count().is_some() || data.label.has_targets() {
             let probabilities = predict(trainer, parameters, dataset, rows, norm)?;

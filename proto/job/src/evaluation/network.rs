@@ -45,10 +45,10 @@ pub struct NetworkResults {
 }
 
 impl<'a> NetworkScoring<'a> {
-    /// Returns `None` unless the job trains a custom network without a label.
+    /// Returns `None` unless the job trains a custom network that has steps and no label.
     #[must_use]
     pub fn new(spec: &'a JobSpec) -> Option<Self> {
-        let network = spec.model.family().custom_network()?;
+        let network = spec.model.family().custom_network().filter(|own| own.python.is_none())?;
         let features = spec.data.features.iter().zip(spec.target_feature_mask());
         let targets: Vec<_> =
             features.filter(|(_, is_target)| *is_target).map(|(f, _)| f).collect();

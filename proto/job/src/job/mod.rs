@@ -231,7 +231,8 @@ impl Job {
 
     /// Like [`Job::apply`], for a simulation whose strategy replaces the server's optimiser. If the round takes an optimiser
     /// step, the parameters stay unchanged, and the mean gradient is returned too. With local training, that gradient is the
-    /// mean of the old minus the new parameters. Rounds that only measure, such as statistics and calibration, return none.
+    /// mean of the old minus the new parameters, followed by that of the strategy's shared values. Rounds that only measure,
+    /// such as statistics and calibration, return none.
     ///
     /// # Errors
     /// As [`Job::apply`].

@@ -149,7 +149,8 @@ impl OperationPlan {
             };
             return self.padded_held_out_rows(spec, table.declared, scored) as u64;
         }
-        let sampled = match (spec.training.local, self.local_steps) {
+        let local = spec.training.local;
+        let sampled = match (local, self.local_steps.or(local.and_then(|local| local.steps))) {
             _ if !self.operation.is_training() => 0,
             (Some(local), Some(steps)) => u64::from(steps) * u64::from(local.batch_size),
             (Some(local), None) => u64::from(local.epochs).saturating_mul(rows),

@@ -96,7 +96,8 @@ fn apply_centred_gradient(round: &Round<'_>, centring: &Centring, next: &mut Mod
 /// epsilon.
 fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let (privacy, training) = (&job.spec.privacy, &job.spec.training);
-    let sum_len = job.forest_grower.map_or(job.parameters, |grower| grower.sum_len());
+    let update_len = job.parameters + job.spec.shared_values();
+    let sum_len = job.forest_grower.map_or(update_len, |grower| grower.sum_len());
     let has_tail_rounds = training.tail_round_count() > 0;
     // The gradient of a very small model is padded with zeros to the length of a tail round's histogram.
     let sum_len = if has_tail_rounds { sum_len.max(TAIL_LEN) } else { sum_len };
@@ -226,16 +227,24 @@ pub(crate) fn step(
     let sum_values = || sum.clone().map(|v| v as f64);
     let share = if spec.training.exact_mean { round.weight_share } else { 1.0 };
     let (training, divisors) = (&spec.training, (scale, plan.batch * share));
+    let mean = |sum: f64| (sum / (divisors.0 * divisors.1)) as f32;
     if let Some(deferred) = round.deferred_step {
-        let mean = |sum: f64| (sum / (divisors.0 * divisors.1)) as f32;
+        let len = next.parameters.len() + spec.shared_values();
         deferred.set(Some(match mapped {
             Some(mapped) => mapped.iter().copied().map(mean).collect(),
-            None => sum_values().take(next.parameters.len()).map(mean).collect(),
+            None => sum_values().take(len).map(mean).collect(),
         }));
         next.completed += 1;
         return;
     }
     let pretrained = training.pretrained_ranges(&plan.layout, first);
+    // A buffer becomes the mean of the agencies' values. Momentum could make a running variance negative.
+    let mut buffers = Vec::new();
+    for range in spec.model.buffer_ranges(&plan.layout) {
+        let (start, end) = (range.start.saturating_sub(first), range.end.saturating_sub(first));
+        let values = (start..end).zip(next.parameters.iter().zip(sum_values()).skip(start));
+        buffers.extend(values.map(|(at, (before, sum))| (at, before - mean(sum))));
+    }
     if let Some(mapped) = mapped {
         next.apply_training(
             training,
@@ -246,6 +255,9 @@ pub(crate) fn step(
         );
     } else {
         next.apply_training(training, training_round, sum_values(), divisors, &pretrained);
+    }
+    for (at, value) in buffers {
+        next.parameters[at] = value;
     }
     let total_step_size = operation.total_local_step_size(training_round);
     if let (Some(total_step_size), Some(control)) = (total_step_size, &mut next.control) {

@@ -27,6 +27,12 @@ impl Manifest {
             (sets_attempts, 13, "secure_aggregation", "a choice of how attempts are charged"),
             (spec.continuation.is_some(), 16, "continuation", "completing another job's plan"),
             (
+                training.local.is_some_and(|local| local.steps.is_some()),
+                19,
+                "training.local.steps",
+                "it",
+            ),
+            (
                 measures && spec.privacy.compact.is_some(),
                 19,
                 "privacy.compact",

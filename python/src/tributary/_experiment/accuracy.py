@@ -41,6 +41,12 @@ def find_accuracy(objective: Objective, loss: Any, low: float, high: float) -> S
     return None
 
 
+def as_one_number(metric: Score) -> Score:
+    """Returns the accuracy of ``find_accuracy`` as a mean without the ignored records, and any other metric as it is."""
+    is_accuracy = isinstance(metric, functools.partial) and metric.func in (_class_accuracy, _binary_accuracy)
+    return (lambda output, target: metric(output.cpu(), target).nanmean()) if is_accuracy else metric
+
+
 def _class_accuracy(output: Tensor, target: Tensor, *, ignored: int) -> Tensor:
     """Like ``output.argmax(1) == target``, for which a graph has no step. Of equal scores, the first class wins."""
     scores, label = output.reshape(output.shape[0], -1), target.reshape(-1).float()

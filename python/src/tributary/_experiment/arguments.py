@@ -23,6 +23,7 @@ FULL_BATCH = 1 << 20
 #: The setting behind each argument that needs no translation of its value.
 KEYS = {
     "local_epochs": "training.local.epochs",
+    "local_steps": "training.local.steps",
     "batch_size": "training.local.batch_size",
     "local_learning_rate": "training.local.learning_rate",
     "proximal_mu": "training.local.proximal",
@@ -32,7 +33,7 @@ KEYS = {
     "agencies_per_round": "participation.cohort",
     "agency_dropout": "participation.drop_out",
 }
-LOCAL_ARGUMENTS = ("local_epochs", "batch_size", "local_learning_rate", "proximal_mu")
+LOCAL_ARGUMENTS = ("local_epochs", "local_steps", "batch_size", "local_learning_rate", "proximal_mu")
 
 NEEDS_AGENCY_LEVEL = (
     "{algorithm} trains locally, which mixes all of an agency's records into one update, so epsilon cannot protect "
@@ -49,6 +50,7 @@ class Method:
 
     algorithm: str | None = None
     local_epochs: int | None = None
+    local_steps: int | None = None
     batch_size: int | str | None = None
     local_learning_rate: float | None = None
     proximal_mu: float | None = None
@@ -85,9 +87,12 @@ class Method:
             )
         if self.proximal_mu is not None and algorithm != "fedprox":
             raise ValueError(f'proximal_mu belongs to algorithm="fedprox", and not to {algorithm}')
+        if self.local_epochs is not None and self.local_steps is not None:
+            raise ValueError("local_epochs and local_steps both say how long an agency trains in a round: give one of them")
         batch_size = FULL_BATCH if self.batch_size == "full" else self.batch_size
         values = {
             "local_epochs": _whole("local_epochs", self.local_epochs, 1),
+            "local_steps": _whole("local_steps", self.local_steps, 1),
             "batch_size": _whole('batch_size, unless it is "full",', batch_size, 1),
             "local_learning_rate": check_positive("local_learning_rate", self.local_learning_rate),
             "proximal_mu": 0.0 if self.proximal_mu == 0 else check_positive("proximal_mu", self.proximal_mu),

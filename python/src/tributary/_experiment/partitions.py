@@ -33,6 +33,8 @@ class Pooled:
     agencies: list[str]
     #: The agency of each record.
     sites: list[str]
+    #: The partitions as they were given, by key or position.
+    parts: Mapping[Any, Any]
 
 
 def split_test(table: Any, test: Any) -> tuple[Any, Any]:
@@ -56,13 +58,34 @@ def is_pair(data: Any) -> bool:
 
 def pool(data: Any, target: Any, test: Any, for_network: bool) -> Pooled | None:
     """Joins partitioned data, and checks that the ``test`` set numbers classes as they do. Returns ``None`` for one table."""
-    partitions = _find_partitions(data)
+    partitions, tests = _find_partitions(data), _find_partitions(test)
     tables_by_name = {f"partition {name}": table for name, table in partitions.items()} if partitions else {"the table": data}
-    _check_class_names({**tables_by_name, "the test set": test})
+    tables_by_name.update({f"the test set of {name}": table for name, table in tests.items()} if tests else {"the test set": test})
+    _check_class_names(tables_by_name)
+    if partitions is None and tests is not None:
+        raise TypeError("test has a set for each agency, so the training data must be partitioned alike: pass a list or dictionary of them")
     if partitions is None:
         return None
     if len(partitions) < 3:
         raise ValueError(f"the data have {len(partitions)} partitions, but a federation needs at least 3 agencies")
+    return _pool(partitions, _name_agencies(list(partitions)), target, for_network)
+
+
+def pool_tests(test: Any, training: Pooled, target: Any, for_network: bool) -> Pooled | None:
+    """Joins the test sets of the agencies that have one. Returns ``None`` for a common test set."""
+    tests, agencies = _find_partitions(test), dict(zip(training.parts, training.agencies))
+    if tests is None:
+        return None
+    if not isinstance(test, Mapping):
+        if len(tests) != len(agencies):
+            raise ValueError(f"test has {len(tests)} sets for {len(agencies)} agencies: give one for each, or a dictionary by agency")
+        tests = dict(zip(agencies, tests.values()))
+    if unknown := [key for key in tests if key not in agencies]:
+        raise ValueError(f"test has a set for {unknown[0]!r}, which is none of the partitions {[*agencies]}")
+    return _pool(tests, [agencies[key] for key in tests], None if is_pair(next(iter(tests.values()))) else target, for_network)
+
+
+def _pool(partitions: Mapping[Any, Any], agencies: list[str], target: Any, for_network: bool) -> Pooled:
     tables, targets = list(partitions.values()), None
     if any(map(is_pair, tables)):
         if target is not None or not all(map(is_pair, tables)):
@@ -84,9 +107,8 @@ def pool(data: Any, target: Any, test: Any, for_network: bool) -> Pooled | None:
     if targets is None and target is None and _is_dataset(next(iter(partitions.values()))) and [*tables[0]] == ["x", "y"]:
         # As for one dataset of PyTorch, a pair holds an input and a target.
         targets = "y"
-    agencies = _name_agencies(list(partitions))
     sites = [agency for agency, size in zip(agencies, sizes) for _ in range(size)]
-    return Pooled(_join(tables), target if targets is None else targets, agencies, sites)
+    return Pooled(_join(tables), target if targets is None else targets, agencies, sites, partitions)
 
 
 def _check_class_names(tables: Mapping[str, Any]) -> None:

@@ -1,4 +1,4 @@
-"""The socket at which a simulation calls strategies and callbacks.
+"""The socket at which a simulation calls strategies, callbacks and modules.
 
 The calls are answered in the thread that waits for the program, and not in a thread of their own as the relay of a cluster
 does. An exception or Ctrl-C therefore reaches the caller as usual, and loggers that keep state by thread work.
@@ -13,22 +13,42 @@ import socket
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Any
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
 
 from ..cluster import frames
-from .strategy import Callback, Session, Strategy
+from .run_session import RunSession
+from .strategy import Callback, Strategy
+
+if TYPE_CHECKING:
+    from .module.local import LocalModule
+    from .module.session import ModuleSession
 
 #: The longest folder in which a Unix socket's path still fits the 108 bytes of its address.
 MAX_FOLDER_BYTES = 70
 
 
-class Server:
-    """Accepts one connection for each run."""
+@dataclass(frozen=True)
+class OwnCode:
+    """The researcher's code that one call of the program may need."""
 
-    def __init__(self, strategies: Sequence[Strategy], callbacks: Sequence[Callback], resources: ExitStack) -> None:
-        self._strategies, self._callbacks = {strategy.name: strategy for strategy in strategies}, callbacks
-        self._resources = resources
-        self._sessions: dict[socket.socket, Session] = {}
+    strategies: Sequence[Strategy] = ()
+    callbacks: Sequence[Callback] = ()
+    #: The module of each seed, or one for all. They differ only in their weights.
+    modules: Sequence[LocalModule] = ()
+
+    def to_options(self) -> dict[str, Any]:
+        """Returns the options that offer the callbacks and the module."""
+        reason = next(filter(None, (module.training_reason for module in self.modules)), None)
+        return {"caller_callbacks": bool(self.callbacks), "caller_trains": reason, "caller_scores": any(module.scores for module in self.modules)}
+
+
+class Server:
+    """Accepts one connection for each run, and one for each trainer of a module."""
+
+    def __init__(self, code: OwnCode, resources: ExitStack) -> None:
+        self._code, self._resources = code, resources
+        self._sessions: dict[socket.socket, RunSession | ModuleSession] = {}
         parent = None if len(os.fsencode(tempfile.gettempdir())) <= MAX_FOLDER_BYTES else "/tmp"
         # Only the owner can enter this folder, and so reach the socket.
         path = os.path.join(resources.enter_context(tempfile.TemporaryDirectory(prefix="tributary-", dir=parent)), "calls")
@@ -36,7 +56,7 @@ class Server:
         self._listener.bind(path)
         self._listener.listen()
         #: The options that make the program call this server.
-        self.options: Mapping[str, Any] = {"caller": path, "caller_callbacks": bool(callbacks)}
+        self.options: Mapping[str, Any] = {"caller": path, **code.to_options()}
 
     def register(self, selector: selectors.BaseSelector) -> None:
         """Lets a selector watch the sockets. The data of a key is the function to call when its socket can be read."""
@@ -58,23 +78,33 @@ class Server:
             self._sessions.pop(connection, None)
             connection.close()
             return
-        call, stop, answer = frames.header(frame), False, None
-        if call["method"] == "begin":
-            if call["strategy"] is not None and call["strategy"] not in self._strategies:
-                raise ValueError(f"the job needs the strategy {call['strategy']!r}: pass it as strategy=")
-            self._sessions[connection] = Session(call, self._strategies.get(call["strategy"]), self._callbacks)
+        call, answer = frames.header(frame), None
+        header: dict[str, Any] = {}
+        if call["method"] in ("begin", "open"):
+            self._sessions[connection] = self._start_session(call)
         else:
             # The copy aligns the numbers, which follow a header of any length.
             values = numpy.frombuffer(frame, "float32", call["values"], len(frame) - 4 * call["values"]).copy()
-            stop, answer = self._sessions[connection].answer(call, values)
+            header, answer = self._sessions[connection].answer(call, values)
         with suppress(ConnectionError):
-            connection.sendall(frames.write({"values": 0 if answer is None else answer.size, "stop": stop}))
+            connection.sendall(frames.write({"values": 0 if answer is None else answer.size, **header}))
             if answer is not None:
                 connection.sendall(answer.data)
 
+    def _start_session(self, call: Mapping[str, Any]) -> RunSession | ModuleSession:
+        code = self._code
+        if call["method"] == "open":
+            from .module.session import ModuleSession
+
+            return ModuleSession(call, code.modules)
+        strategy = next((each for each in code.strategies if each.name == call["strategy"]), None)
+        if call["strategy"] is not None and strategy is None:
+            raise ValueError(f"the job needs the strategy {call['strategy']!r}: pass it as strategy=")
+        return RunSession(call, strategy, code.callbacks, code.modules)
+
 
 @contextmanager
-def serve(strategies: Sequence[Strategy], callbacks: Sequence[Callback]) -> Iterator[Server | None]:
+def serve(code: OwnCode) -> Iterator[Server | None]:
     """Provides a server for one call of the program, or ``None`` if there is nothing to call."""
     with ExitStack() as resources:
-        yield Server(strategies, callbacks, resources) if strategies or callbacks else None
+        yield Server(code, resources) if code.strategies or any(code.to_options().values()) else None

@@ -85,7 +85,7 @@ def export(
     from .exporter import exported
     from .modules import fixed_norms
     from .objective import Objective
-    from .own_loss import exported_with_loss
+    from .own_loss import exported_with_loss, warn_of_pooling
     from .target import check_options
     from .tensor_file import Origin, with_tensor_file
 
@@ -101,6 +101,7 @@ def export(
         objective, known = Objective.bind(module, example, target, prediction), own if base is None else find(base, module)
         with fixed_norms(module, known is not None):
             network = exported_with_loss(objective, loss, loss_bounds, metrics or {}, missing or {}, microbatch, known)
+            warn_of_pooling(network)
             return with_tensor_file(network, module, stated)
     if loss is not None or prediction is not None or loss_bounds or metrics or missing or not (target is None or isinstance(target, str)):
         raise ExportError('a loss needs named columns: give an example such as {"x": zeros(7), "y": 0.0} and target="y"')

@@ -5,6 +5,7 @@ Names differ between that file and a module that is part of a larger one, or tha
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import itertools
 import os
@@ -17,7 +18,7 @@ import torch
 from torch import Tensor, nn
 
 from .._scenario import temporary_folder
-from .._models.files import MAX_HEADER_BYTES, TENSOR_FILE, ModelFiles, carries_base
+from .._models.files import BASE_FILE, MAX_HEADER_BYTES, TENSOR_FILE, ModelFiles, carries_base
 from ..model import Model, load_model
 from .refusals import ExportError
 
@@ -112,7 +113,20 @@ def with_zero_padding(section: Mapping[str, Any], state: Mapping[str, Tensor]) -
 def remember(model: Model, state: Mapping[str, Tensor]) -> None:
     """Records where a released network's trained tensors came from, so that a later job lists it as a stage."""
     folder = model.save(temporary_folder())
-    _RELEASES.update((content(state[name]), folder) for name in model.tensors if len(state[name].unique()) > 1)
+    _RELEASES.update((content(state[name]), folder) for name in model.tensors if name in state and len(state[name].unique()) > 1)
+
+
+@contextlib.contextmanager
+def forgetting_unchanged(start: nn.Module) -> Iterator[None]:
+    """Keeps ``remember`` from recording the tensors that a job has left as they are in ``start``, the module that it began with.
+
+    Otherwise a later job from the same start would count as a further stage.
+    """
+    before = {key: _RELEASES.get(key) for key in map(content, (*start.parameters(), *start.buffers()))}
+    yield
+    for key, folder in before.items():
+        _RELEASES.pop(key, None)
+        _RELEASES.update({key: folder} if folder else {})
 
 
 def is_released(tensor: Tensor) -> bool:
@@ -132,22 +146,43 @@ def carried_tensors(model: Model) -> dict[str, Tensor]:
     return {entry["name"]: torch.tensor(tensors[entry["name"]]) for entry in section["base"]["frozen"]}
 
 
-def find_stage(module: nn.Module, base: Any) -> Optional[Path]:
-    """Returns a copy of the file of the earlier job's model that ``base`` is, or else that the module has weights of."""
+def whole_state(model: Model, base: Union[str, os.PathLike[str], None] = None) -> dict[str, Tensor]:
+    """Returns a released model's real weights, with the frozen ones. ``base`` is where its base is, if that has moved."""
+    section = model.description.get("model") or {}
+    if "steps" not in section:
+        return model.state_dict()
+    if frozen := carried_tensors(model):
+        return {**frozen, **model.state_dict()}
+    if base is None and section.get("base") and BASE_FILE in (model._copies or {}):
+        base = model.save(temporary_folder()) / BASE_FILE
+    return complete(section, model.state_dict(), base)
+
+
+def find_stage(module: nn.Module, base: Any, may_be_origin: bool = False) -> Optional[Path]:
+    """Returns a copy of the file of the earlier job's model that ``base`` is, or else that the module has weights of.
+
+    With ``may_be_origin``, the caller can use a model that is no whole base, by putting the module's tensors into the job.
+    """
     if base is None:
-        folders = {_RELEASES.get(content(tensor)) for tensor in module.parameters() if not nn.parameter.is_lazy(tensor)}
-        models = {model.description["job_hash"]: model for model in map(load_model, filter(None, folders))}
+        released = {content(tensor) for tensor in module.parameters() if not nn.parameter.is_lazy(tensor)} & _RELEASES.keys()
+        models = {model.description["job_hash"]: model for model in map(load_model, {_RELEASES[each] for each in released})}
+        if may_be_origin and len(models) > 1:
+            # A later stage also holds the layers that it has kept frozen.
+            latest = {job: model for job, model in models.items() if released <= set(map(content, whole_state(model).values()))}
+            models = latest or models
     elif hasattr(base, "save"):
         models = {"": load_model(base.save(temporary_folder()))}
     elif Path(base).expanduser().exists() and b'"tributary.job_hash"' in _header(_path(base)):
         models = {"": load_model(_path(base))}
     else:
         return None
-    sections = [model.description["model"] for model in models.values()]
+    sections = [] if may_be_origin else [model.description["model"] for model in models.values()]
     if base is None and any(map(carries_base, sections)):
         raise ExportError("the module has the weights of a model with frozen tensors: pass that model as `origin`")
-    if len(models) > 1 or any("base" in section and not carries_base(section) for section in sections):
-        raise ExportError("a network can build on only one earlier model, which must not have a base of its own")
+    if len(models) > 1:
+        raise ExportError("the module has the weights of several earlier models, and a network can build on only one")
+    if any("base" in section and not carries_base(section) for section in sections):
+        raise ExportError("the earlier model has a base of its own, so no real job can build on it: continue its job with from_job, or give each stage an `origin`")
     for model in models.values():
         # A submitted job names its base by the last part of this path.
         return model.save(temporary_folder() / f"{STAGE_PREFIX}{model.description['job_hash'][:12]}") / WEIGHTS
@@ -232,6 +267,12 @@ def content(tensor: Tensor) -> bytes:
     """Tells tensors apart, in whatever precision they are stored."""
     values = tensor.detach().to("cpu", torch.float32).contiguous()
     return hashlib.blake2b(values.numpy().tobytes(), digest_size=16).digest()
+
+
+def hash_frozen(module: nn.Module, trained: Optional[Mapping[str, Tensor]] = None) -> Optional[str]:
+    """Returns the SHA-256 of the parameters that are frozen or, for a released model, not among its ``trained`` ones."""
+    frozen = [each for name, each in module.named_parameters() if (not each.requires_grad if trained is None else name not in trained)]
+    return hashlib.sha256(b"".join(map(content, frozen))).hexdigest() if frozen else None
 
 
 def _sha256(path: Path) -> str:

@@ -108,7 +108,7 @@ def parts_of(
         raise ExportError(f"{own[0]} is frozen, and its values are not in the file of `base`: unfreeze it, or give `origin` instead of `base`")
     frozen = Base({}, {**base.names, **dict(zip(own, own))}).frozen(module, used)
     section = {**base.section, "frozen": frozen} if base.section or frozen else None
-    return _tensors(module, used, base.names), section
+    return list_trained(module, used, base.names), section
 
 
 def _is_probability(step: dict[str, Any]) -> bool:
@@ -140,7 +140,7 @@ def _inputs(to: Steps, example: tuple[Tensor, ...], text: bool) -> list[dict[str
     return inputs
 
 
-def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> list[dict[str, Any]]:
+def list_trained(module: nn.Module, used: set[str], known: Mapping[str, str]) -> list[dict[str, Any]]:
     """The trained parameters with what they begin with, in the module's order; some are ``known`` in a base's file."""
     every = list(module.named_parameters(remove_duplicate=False))
     own = [(name, parameter) for name, parameter in module.named_parameters() if parameter.requires_grad]

@@ -9,11 +9,10 @@ import torch
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from .._scenario import temporary_folder
-from .._models.files import BASE_FILE
+from .._models.files import carries_base
 from ..model import Model, load_model
 from ..results import Run
-from .base import carried_tensors, complete, remember, with_zero_padding
+from .base import hash_frozen, remember, whole_state, with_zero_padding
 from .refusals import ExportError
 from .released import refuse_another
 from .state import unchanged
@@ -109,13 +108,11 @@ def loaded(
     """The module with a released model's parameters, in evaluation. It stays as it was if they do not fit."""
     model = file.model if isinstance(file, Run) else file if isinstance(file, Model) else load_model(file)
     section = model.description.get("model")
-    if base is None and section and section.get("base") and BASE_FILE in (model._copies or {}):
-        base = model.save(temporary_folder()) / BASE_FILE
-    if section and (frozen := carried_tensors(model)):
-        state = {**frozen, **model.state_dict()}
+    state = whole_state(model, base)
+    if section and "python" in section:
+        return _loaded_without_steps(module, model, state)
+    if section and carries_base(section):
         section = with_constants(section, state)
-    else:
-        state = complete(section or {}, model.state_dict(), base)
     state, own = with_zero_padding(section or {}, state), module.state_dict()
     parameters = dict(module.named_parameters(remove_duplicate=False))
     # A tensor is there by any of its names.
@@ -137,4 +134,25 @@ def loaded(
     module.load_state_dict(state, strict=False)
     if section and "steps" in section and model.path:
         remember(model, state)
+    return module.eval()
+
+
+def to_stored_type(name: str, values: Tensor, stored: Tensor) -> Tensor:
+    """Prepares averaged values for a module's tensor. A counter stays whole, and noise leaves no variance negative."""
+    if not stored.is_floating_point():
+        return values.round()
+    return values.clamp(min=0) if name.endswith("running_var") else values
+
+
+def _loaded_without_steps(module: nn.Module, model: Model, state: dict[str, Tensor]) -> nn.Module:
+    """As ``loaded``, for a module that has trained in Python. Only the tensors can show that it is the right one."""
+    own, kind = module.state_dict(), type(module).__name__
+    if wrong := [name for name in state if name not in own or state[name].shape != (own[name].shape or (1,))]:
+        raise ValueError(f"this released model does not match {kind}, which lacks {', '.join(wrong)} or gives it another shape")
+    if hash_frozen(module, state) != model.description["model"]["python"].get("frozen_sha256"):
+        raise ValueError(f"the parameters of {kind} that this model has not trained differ from those of its run: build the module as you did then")
+    module.load_state_dict({name: to_stored_type(name, values, own[name]) for name, values in state.items()}, strict=False)
+    if model.path:
+        # A bias before batch normalisation has no gradient, so an untrained module may have the same one.
+        remember(model, {name: values for name, values in state.items() if values.dim() > 1} or state)
     return module.eval()

@@ -43,6 +43,14 @@ class Network:
     tensor_file: Optional[dict[str, Any]] = None
     #: The contents of that file, and of an earlier job's model that is its origin, by their paths beside the job file.
     files: dict[str, bytes] = field(default_factory=dict)
+    #: Why the module has no steps and runs in a simulation's Python process, with the shape of its prediction and its buffers.
+    python: Optional[dict[str, Any]] = None
+    #: How the steps, which compute single records, differ from PyTorch on a batch. The job does not hold this or the next two.
+    difference: Optional[str] = field(default=None, compare=False)
+    #: The ``ignore_index`` of each target column that has one.
+    ignored_labels: dict[str, int] = field(default_factory=dict, compare=False)
+    #: Whether the module and its loss accept several records at once.
+    takes_batches: bool = field(default=True, compare=False)
 
     @property
     def columns(self) -> list[str]:
@@ -102,6 +110,8 @@ class Network:
             lines.append(f"target = {_toml(self.target)}")
         if self.loss:
             lines.append(f"loss = {_toml(self.loss)}")
+        if self.python:
+            lines.append(f"python = {_toml(self.python)}")
         if self.microbatch != MICROBATCH:
             lines.append(f"microbatch = {self.microbatch}")
         if self.intervals:

@@ -15,7 +15,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 from torch.utils import _pytree as pytree
 
-from .refusals import ExportError
+from .refusals import ExportError, unsupported
 from .state import unchanged
 
 #: A loss or a metric, called with the module's output and the targets.
@@ -111,16 +111,30 @@ class Objective:
         """Returns a loss or metric as one number."""
         return self.scored(score, output, records)[1]
 
-    def scored(self, score: Score, output: Any, records: Sequence[Tensor]) -> tuple[Any, Tensor]:
-        """Returns what a loss or metric takes, which is the whole output or else the prediction, and its result."""
-        compared = [records[position].clone() for position in self.compared(score)]
+    def scored(
+        self, score: Score, output: Any, records: Sequence[Tensor], positions: range | None = None, reduce: Callable[[Any], Tensor] | None = None
+    ) -> tuple[Any, Tensor]:
+        """Returns what a loss or metric takes, which is the whole output or else the prediction, and its result.
+
+        ``positions`` is the result of ``compared``, and ``reduce`` replaces ``mean_of``.
+        """
+        compared = [records[position].clone() for position in (self.compared(score) if positions is None else positions)]
+        reduce = reduce or mean_of
         try:
-            return output, mean_of(score(output, *compared))
+            return output, reduce(score(output, *compared))
         except (TypeError, AttributeError):
             prediction = prediction_of(output, self.prediction)
             with contextlib.suppress(TypeError, AttributeError):
-                return prediction, mean_of(score(prediction, *compared))
+                return prediction, reduce(score(prediction, *compared))
             raise
+
+    def with_loss(self, loss: Score | None) -> tuple[Objective, Score]:
+        """Chooses the loss if the user has given none: the one that ``forward`` returns, or else one that suits the target."""
+        if loss is None and (passing := self.with_own_loss()):
+            return passing, returned_loss
+        examples = list(self.columns.values())
+        target = examples[self.input_count if self.input_count < len(examples) else 0]
+        return self, loss or default_loss(float(target.min()), float(target.max()))
 
     def made_up(self, seed: int = 1) -> list[Tensor]:
         """Returns records within the example's range, or between 0 and 1 where the example is constant."""
@@ -173,7 +187,7 @@ def _entries(output: Any) -> dict[Any, Tensor]:
 def mean_of(score: Any) -> Tensor:
     """Reduces the result of a loss or metric to one number."""
     if not isinstance(score, Tensor):
-        raise ExportError(f"a loss or metric returns a {type(score).__name__}: return a tensor, without .item()")
+        raise unsupported(f"a loss or metric returns a {type(score).__name__}: return a tensor, without .item()")
     # Even a conversion that changes nothing would cost the export another pass.
     floats = score if score.dtype == torch.float32 else score.float()
     return floats if floats.dim() == 0 else floats.mean()

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+import warnings
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import torch
@@ -19,10 +21,8 @@ from .objective import (
     RECORDS,
     Objective,
     Score,
-    default_loss,
     mean_of,
     propose_bounds,
-    returned_loss,
     tensors_of,
 )
 from .refusals import ExportError
@@ -50,12 +50,9 @@ def exported_with_loss(
     base: Base | None,
 ) -> Network:
     """Returns the network of a module and its loss, after checking it against PyTorch."""
-    module, count, examples = objective.module, objective.input_count, list(objective.columns.values())
-    target = examples[count if count < len(examples) else 0]
+    module = objective.module
     check_module(module)
-    if loss is None and (passing := objective.with_own_loss()):
-        objective, loss = passing, returned_loss
-    loss = loss or default_loss(float(target.min()), float(target.max()))
+    objective, loss = objective.with_loss(loss)
     _check_options(objective, loss, bounds, metrics, missing)
     records = objective.made_up()
     each = [[value[row : row + 1] for value in records] for row in range(RECORDS)]
@@ -65,7 +62,7 @@ def exported_with_loss(
         trained = coupling.run(objective, loss, each[0], is_training=True)
     with unchanged(module):
         alone = [coupling.run(objective, loss, record) for record in each]
-    coupling.check_records_are_separate(objective, loss)
+    batches = coupling.compare_with_batch(objective, loss)
     check_metrics_are_means(objective, {name: metric[0] for name, metric in metrics.items()}, alone)
 
     to, scores = MaskedSteps([tuple(value.shape) for value in each[0]], []), [loss, *(metric[0] for metric in metrics.values())]
@@ -83,10 +80,6 @@ def exported_with_loss(
             minimised = _add_score(to, objective, loss, own_outputs, trained.output, each[0], {})
     steps, numbers = to.finish(outputs[0], *results, minimised)
 
-    entries: list[dict[str, Any]] = [
-        {"shape": list(value.shape), "column": name, **({"target": True} if value.number >= count else {})}
-        for name, value in zip(objective.columns, to.inputs)
-    ]
     unread = [name for name, value in zip(objective.columns, to.inputs) if value.number not in numbers]
     if unread:
         raise ExportError(f"neither forward() nor the loss uses the column {unread[0]!r}: leave it out")
@@ -101,9 +94,29 @@ def exported_with_loss(
             for (name, metric), result in zip(metrics.items(), results[1:])
         ]
     tensors, base_section = parts_of(module, steps, base)
-    network = Network(entries, steps, tensors, microbatch=microbatch, base=base_section, loss=section)
+    network = Network(list_inputs(objective), steps, tensors, microbatch=microbatch, base=base_section, loss=section)
     rehearse(objective, network, scores, records)
-    return network
+    ignored_labels = {name: ignored[at] for at, name in enumerate(objective.columns) if at in ignored}
+    return replace(network, difference=batches.difference, takes_batches=batches.are_accepted, ignored_labels=ignored_labels)
+
+
+class PooledLossWarning(UserWarning):
+    """A loss divides sums over its batch, which a job's network cannot do."""
+
+
+def warn_of_pooling(network: Network) -> None:
+    if network.difference == coupling.POOLED:
+        problem = (
+            "the loss of a batch is not the mean of its records' losses, as when it divides sums over the whole batch. A job "
+            "computes the loss of each record on its own; reduce over each record's dimensions first to get the same in PyTorch"
+        )
+        warnings.warn(problem, PooledLossWarning, stacklevel=3)
+
+
+def list_inputs(objective: Objective) -> list[dict[str, Any]]:
+    """Returns the job's entries for the columns."""
+    columns = enumerate(objective.columns.items())
+    return [{"shape": list(value.shape), "column": name, **({"target": True} if at >= objective.input_count else {})} for at, (name, value) in columns]
 
 
 def _modes_differ(objective: Objective, trained: coupling.Pass, evaluated: coupling.Pass) -> bool:
@@ -198,12 +211,7 @@ def _check_options(
     metrics: Mapping[str, Metric],
     missing: Mapping[str, float],
 ) -> None:
-    if not callable(loss):
-        raise TypeError(f"loss must be a function, such as torch.nn.functional.mse_loss, and not {loss!r}")
-    if isinstance(loss, type):
-        raise TypeError(f"loss is a class: pass {loss.__name__}()")
-    if isinstance(loss, nn.Module) and any(parameter.requires_grad for parameter in loss.parameters()):
-        raise ExportError("the loss has parameters of its own: put them into the module, and return them from forward()")
+    check_loss(loss)
     if len(metrics) > MAX_METRICS:
         raise ExportError(f"there are {len(metrics)} metrics: a job allows at most {MAX_METRICS}")
     for name, metric in metrics.items():
@@ -218,3 +226,13 @@ def _check_options(
 
 def _are_bounds(bounds: Sequence[Any]) -> bool:
     return len(bounds) == 2 and bool(-math.inf < bounds[0] < bounds[1] < math.inf)
+
+
+def check_loss(loss: Score) -> None:
+    """Refuses a loss that is no function, or that would have to be trained."""
+    if not callable(loss):
+        raise TypeError(f"loss must be a function, such as torch.nn.functional.mse_loss, and not {loss!r}")
+    if isinstance(loss, type):
+        raise TypeError(f"loss is a class: pass {loss.__name__}()")
+    if isinstance(loss, nn.Module) and any(parameter.requires_grad for parameter in loss.parameters()):
+        raise ExportError("the loss has parameters of its own: put them into the module, and return them from forward()")

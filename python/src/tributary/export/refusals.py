@@ -23,6 +23,18 @@ OWN = str(Path(__file__).parent)
 class ExportError(ValueError):
     """Tributary cannot train the module as it is. The message gives the location and an alternative."""
 
+    #: Whether only the export is at fault, so that plain PyTorch may still train the module.
+    is_unsupported = False
+    #: The metrics that are no means over records, if those are the cause.
+    whole_metrics: tuple[str, ...] = ()
+
+
+def unsupported(problem: str) -> ExportError:
+    """Returns the error for something that PyTorch can do, and a job's network cannot."""
+    error = ExportError(problem)
+    error.is_unsupported = True
+    return error
+
 
 class Refused(Exception):
     """The same where only the problem is known."""
@@ -40,7 +52,7 @@ class Place:
     def error(self, problem: str, *more: str) -> ExportError:
         """The error for a problem there."""
         where = [self.submodule and f"in {self.submodule}", self.line and f"at {self.line}"]
-        return ExportError("\n  ".join([problem, *filter(None, where), *more]))
+        return unsupported("\n  ".join([problem, *filter(None, where), *more]))
 
 
 def of_node(node: fx.Node) -> Place:

@@ -45,12 +45,20 @@ def fixed_uniform(count: int, seed: int) -> Tensor:
     return torch.rand(count, generator=torch.Generator().manual_seed(count + seed))
 
 
+def _harmonic_mean(weights: Tensor) -> Tensor:
+    """Of the positive weights. It is the expected weight of a label if the weights are inversely proportional to the classes' sizes."""
+    is_used = (weights > 0).float()
+    return is_used.sum() / (is_used / (weights + (1 - is_used))).sum()
+
+
 class Substitutes(TorchFunctionMode):  # type: ignore[misc]
     """Expresses all random draws by ``uniform``, and keeps class weights from cancelling out for a single record."""
 
     def __init__(self, records: int = 1) -> None:
         super().__init__()
         self._records = records
+        #: Whether a weighted loss has been divided by a constant, in place of the weights of its batch.
+        self.has_class_weights = False
 
     def uniform(self, shape: Any) -> Tensor:
         return torch.rand(tuple(shape))
@@ -62,7 +70,9 @@ class Substitutes(TorchFunctionMode):  # type: ignore[misc]
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         kwargs, name = kwargs or {}, getattr(func, "__name__", "")
         if func in (functional.cross_entropy, functional.nll_loss) and self._cancels_weights(args, kwargs):
-            return func(*args, **{**kwargs, "reduction": "none"}).sum() / (args[1] != kwargs["ignore_index"]).sum()
+            self.has_class_weights = True
+            total = func(*args, **{**kwargs, "reduction": "none"}).sum()
+            return total / ((args[1] != kwargs["ignore_index"]).sum() * _harmonic_mean(kwargs["weight"]))
         draw: Callable[..., Tensor] | None = getattr(self, f"_draw_{name.rstrip('_')}", None)
         if draw is None or isinstance(func, torch._ops.OpOverload):
             return self.call(func, args, kwargs)

@@ -17,19 +17,19 @@ import torch
 from torch import Tensor, nn
 
 from .._messages import warn
-from .._models.files import TENSOR_FILE
+from .._models.files import TENSOR_FILE, carries_base
 from ..model import load_model
 from ..results import Run
 from .base import (
     STAGE_PREFIX,
     Base,
-    carried_tensors,
     content,
     is_released,
+    whole_state,
     with_zero_padding,
 )
 from .network import Network
-from .refusals import ExportError
+from .refusals import ExportError, unsupported
 
 #: What a job may hold (``proto/job/src/family/graph``).
 MAX_STEPS = MAX_TENSORS = 4096
@@ -62,7 +62,11 @@ class Origin:
             raise ExportError(f'origin must be "untrained", "public", or the model or folder of an earlier job, and not {origin!r}')
         job = model.description["job_hash"]
         files = {f"{STAGE_PREFIX}{job[:12]}/{name}": each for name, each in model._stored._by_standard_name().items()}
-        return cls({"job": job}, {**with_zero_padding(model.description["model"], model.state_dict()), **carried_tensors(model)}, files)
+        section, tensors = model.description["model"], whole_state(model)
+        if "steps" in section and "base" in section and not carries_base(section):
+            # Such a model's file holds only the changes from its base, so a simulation needs the real weights beside it.
+            files[f"{STAGE_PREFIX}{job[:12]}/{TENSOR_FILE}"] = _encode({f"whole {name}": each for name, each in tensors.items()})
+        return cls({"job": job}, with_zero_padding(section, tensors), files)
 
     def as_base(self, module: nn.Module) -> Base:
         """Returns the module's stored buffers as a base, so that they travel under their names and are loaded back."""
@@ -160,8 +164,8 @@ def _check_size(network: Network) -> None:
     """Refuses what every agency would refuse."""
     if len(network.steps) > MAX_STEPS or len(network.tensors) > MAX_TENSORS:
         found = f"{len(network.steps):,} steps and {len(network.tensors):,} tensors"
-        raise ExportError(f"the network has {found}: a job allows at most {MAX_STEPS:,} steps and {MAX_TENSORS:,} tensors")
+        raise unsupported(f"the network has {found}: a job allows at most {MAX_STEPS:,} steps and {MAX_TENSORS:,} tensors")
     if _is_too_large(network):
         has_public_base = network.base and network.base["name"] != TENSOR_FILE
         remedy = "give `origin` instead of `base`, so that the constants travel in a file" if has_public_base else "use fewer layers"
-        raise ExportError(f"the network's steps take more than {MAX_BYTES:,} bytes or {MAX_CONSTANTS:,} constants: {remedy}")
+        raise unsupported(f"the network's steps take more than {MAX_BYTES:,} bytes or {MAX_CONSTANTS:,} constants: {remedy}")

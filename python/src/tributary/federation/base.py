@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, Union, overload
 
 from .. import _settings
 from .._experiment.arguments import Method, take
-from .._networks import Program, columns_of_cards
+from .._networks import DEFAULT_SEED, Program, columns_of_cards
 from .._scenario import AnyPath, temporary_folder
 from .._training import codes_file
 from ..tuning import label_text
@@ -424,7 +424,7 @@ class Federation(ABC):
             if isinstance(origin, str) and origin not in ("untrained", "public") and not absolute(origin).exists():
                 origin = self.job(origin)
             options["origin"] = origin.wait() if isinstance(origin, Job) else origin
-            program = Program.take(model, target, options)
+            program = Program.take(model, target, options, _settings.for_seed(options.get("seed")).get("seed", DEFAULT_SEED))
             # A call without an algorithm keeps the network that the agencies' policies may have listed.
             program.adds_accuracy = "training.algorithm" in settings
             cards = {entry["agency"]: entry["card"] for entry in self._entries(table) if entry.get("card")}

@@ -243,6 +243,7 @@ mod tests {
         assert_rejected(Defence::BoundedNorm {}, &non_private, "[training.local]");
         non_private.training.local = Some(LocalSpec {
             epochs: 1,
+            steps: None,
             batch_size: 8,
             learning_rate: 0.1,
             momentum: 0.0,

@@ -15,6 +15,8 @@ mod protocol;
 mod saved;
 mod unmasked;
 
+use std::collections::BTreeMap;
+
 use tributary_coordinator::{Gathering, RoundEntry};
 use tributary_job::manifest::simulated_nonce;
 use tributary_job::{Job, JobSpec, Manifest, ModelState, Plan, RunnableJob};
@@ -24,6 +26,7 @@ use tributary_secagg::{Identity, VerifyingKey};
 use crate::conditions::{Conditions, Protocol};
 use crate::error::SimulationError;
 use crate::evidence::Evidence;
+use crate::python;
 use crate::tables::data::DataDir;
 use crate::trainers::TrainerKind;
 use node::derive_seed;
@@ -48,6 +51,9 @@ pub struct Setup<'a> {
     pub conditions: &'a Conditions,
 }
 
+/// Scores by agency and name.
+pub type AgencyScores = BTreeMap<String, BTreeMap<String, f64>>;
+
 /// A finished run.
 #[derive(Debug)]
 pub struct Outcome {
@@ -60,6 +66,8 @@ pub struct Outcome {
     /// Number of model updates that were clipped although the job requests no clipping, because the encoding has no room
     /// for them.
     pub oversized_updates: usize,
+    /// What a strategy's method `evaluate` has returned.
+    pub strategy_scores: AgencyScores,
 }
 
 impl Outcome {
@@ -114,6 +122,7 @@ pub fn run_resumable(
     on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     caller.check(setup.job, setup.conditions.protocol)?;
+    python::check_clipping(setup.job).map_err(SimulationError::Settings)?;
     on_status("planning the job");
     // Each agency computes its local sums for a query before the query's round starts. Only the node engine does that,
     // so queries always use the full protocol.

@@ -232,7 +232,7 @@ impl VirtualNode {
             on_table_loaded: Arc::new(|_, _| {}),
             trainers: Arc::new(move |job, _| {
                 let (model, data) = (&job.spec().model, &job.spec().data);
-                trainers::make(trainer, (model, data), &assets)
+                trainers::make_without_module(trainer, (model, data), &assets)
                     .map_err(|e| MakeTrainerError::Factory(e.to_string()))
             }),
             // Reading the scenario has listed the stages of its base.

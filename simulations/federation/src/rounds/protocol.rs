@@ -64,7 +64,13 @@ pub fn run(
     }
     let skipped_gradients = federation.nodes.iter().map(|node| node.skipped_gradients).sum();
     let Federation { evidence, round_millis, .. } = federation;
-    Ok(Outcome { evidence, round_millis, skipped_gradients, oversized_updates: 0 })
+    Ok(Outcome {
+        evidence,
+        round_millis,
+        skipped_gradients,
+        oversized_updates: 0,
+        strategy_scores: Default::default(),
+    })
 }
 
 struct Federation {

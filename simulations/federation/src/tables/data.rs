@@ -14,6 +14,7 @@ use tributary_job::account::{Omission, RowAccount, RowCounter};
 use tributary_job::spec::{DataSpec, PrivacyMode};
 
 use crate::error::SimulationError;
+use crate::tables::source_rows;
 use crate::tables::text_table::DroppedRows;
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::TableFile;
@@ -98,7 +99,7 @@ impl DataDir {
     }
 
     /// Sets whether the test rows were held out from the user's training table.
-    pub(crate) fn with_held_out_test(self, is_test_held_out: bool) -> Self {
+    pub fn with_held_out_test(self, is_test_held_out: bool) -> Self {
         Self { is_test_held_out, ..self }
     }
 
@@ -273,7 +274,10 @@ impl DataDir {
         let spec = &DataSpec { row_account: true, ..spec.clone() };
         let silo = |name: &String| {
             let (data, skipped) = load_with_counts(&self.train(name), spec, &assets)?;
-            Ok::<_, SimulationError>(((name.clone(), data), skipped))
+            Ok::<_, SimulationError>((
+                (name.clone(), source_rows::attach(&self.train(name), data)),
+                skipped,
+            ))
         };
         let (silos, skipped) = agencies.iter().map(silo).collect::<Result<_, _>>()?;
         Ok(Tables {
@@ -375,7 +379,7 @@ pub fn load_records(
     if only_evaluates {
         Dataset::load_tolerant(path, spec, assets).map(|(data, _)| data)
     } else {
-        Dataset::load_csv(path, spec, assets)
+        Dataset::load_csv(path, spec, assets).map(|data| source_rows::attach(path, data))
     }
 }
 

@@ -6,6 +6,7 @@ pub mod digest;
 pub(crate) mod label;
 pub mod partition;
 pub(crate) mod site_differences;
+pub(crate) mod source_rows;
 pub(crate) mod spellings;
 pub mod synthetic;
 pub mod synthetic_income;

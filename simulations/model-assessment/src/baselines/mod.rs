@@ -5,6 +5,7 @@
 //! no choice.
 
 mod passes;
+mod stated;
 mod validation;
 
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use tributary_training::alone::{Candidate, Method, Task, own};
 use tributary_training::local::Source;
 use tributary_training::scoring::parts::Scores;
 
+use stated::read_carried_start;
 use tributary_federation::error::SimulationError;
 use tributary_federation::parallel;
 use tributary_federation::tables::data::{Tables, all_rows};
@@ -25,6 +27,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 use validation::person_positions;
 
 pub use passes::Passes;
+pub use stated::{check_stated, train_stated};
 
 /// The models that are trained for a baseline.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
@@ -149,9 +152,10 @@ pub fn train(
         BaselineModels::SameNetwork => Method::Brief,
         BaselineModels::Best => Method::Best,
     };
-    let ranked_by_group =
-        BaselineTrainer { job, data: &job.data, kind, tables, start: Start::default(), method }
-            .train(groups, |_| tests.to_vec(), &|_, _| {})?;
+    let carried = read_carried_start(job)?;
+    let start = Start { released: None, carried: carried.as_deref() };
+    let ranked_by_group = BaselineTrainer { job, data: &job.data, kind, tables, start, method }
+        .train(groups, |_| tests.to_vec(), &|_, _| {})?;
     let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
     Ok(ranked_by_group.into_iter().filter_map(best).collect())
 }
@@ -170,12 +174,13 @@ pub fn train_cyclic(
     kind: TrainerKind,
 ) -> Result<Vec<Evaluation>, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
+    let carried = read_carried_start(job)?;
     let baseline = BaselineTrainer {
         job,
         data: &job.data,
         kind,
         tables,
-        start: Start::default(),
+        start: Start { released: None, carried: carried.as_deref() },
         method: Method::Cyclic,
     };
     Ok(baseline
@@ -250,7 +255,10 @@ impl BaselineTrainer<'_> {
         let sources: Vec<_> =
             datasets.iter().zip(&rows).map(|(dataset, rows)| Source { dataset, rows }).collect();
         let task = self.task(is_alone);
-        let mut trainer = trainers::make(self.kind, (&task.network(), &job.data), &tables.assets)?;
+        // A network whose base is dropped has other tensors than the researcher's module.
+        let is_redrawn = task.drops_base && job.model.python_module().is_none();
+        let make = if is_redrawn { trainers::make_without_module } else { trainers::make };
+        let mut trainer = make(self.kind, (&task.network(), &job.data), &tables.assets)?;
         let positions = person_positions(&tables.data, &paths, &datasets)?;
         let candidates =
             task.train(trainer.as_mut(), &sources, positions.as_deref(), &mut |_| {})?;

@@ -48,7 +48,14 @@ impl Passes {
             let factor = self.decay.map_or(remaining_fraction, |decay| decay.powi(pass as i32));
             let optimiser = Optimiser::Adam { learning_rate: self.learning_rate * factor };
             let seed = job.training.seed << 32 | u64::from(pass);
-            let settings = LocalTraining { epochs: 1, batch_size, optimiser, seed, proximal: 0.0 };
+            let settings = LocalTraining {
+                epochs: 1,
+                steps: None,
+                batch_size,
+                optimiser,
+                seed,
+                proximal: 0.0,
+            };
             let normalisation = Normalisation::identity(0);
             let train_pass =
                 || local::train(trainer, &sources, &normalisation, parameters, &settings);

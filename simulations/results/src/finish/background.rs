@@ -189,7 +189,8 @@ mod tests {
                 let mut replay_evaluations = 0;
                 let mut count =
                     |step: &str| replay_evaluations += usize::from(step.contains(", evaluated on"));
-                let summary = finish_simulated(&task, evaluator, None, &mut count).unwrap();
+                let summary =
+                    finish_simulated(&task, evaluator, Default::default(), &mut count).unwrap();
                 (summary.learning_curve, summary.test_log_loss, replay_evaluations)
             };
             let (curve, loss, replay_evaluations) = finished(None);

@@ -15,6 +15,7 @@ mod submitted;
 mod summarise;
 mod tasks;
 mod tree_comparison;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,6 +26,7 @@ use tributary_data::Dataset;
 use tributary_evidence::replay::{Replay, StateHashes, replay_with};
 use tributary_federation::error::{SimulationError, make_folder, to_json_bytes, write_file};
 use tributary_federation::evidence::{JOB_LOG_FILE, RunDir};
+use tributary_federation::rounds::AgencyScores;
 use tributary_federation::tables::checks::Findings;
 use tributary_federation::tables::data::{DataDir, Tables};
 use tributary_federation::tables::user_tables::TableFormat;
@@ -52,6 +54,7 @@ use summarise::summarise;
 
 pub use background::BackgroundEvaluator;
 pub use submitted::as_submitted;
+pub use warnings::model_warnings;
 
 /// File name of the released model in a results folder.
 pub const MODEL: &str = "model.safetensors";
@@ -121,27 +124,27 @@ pub fn finish(
     task: &FinishTask<'_>,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
-    finish_with(task, None, None, StateHashes::EveryRound, progress)
+    finish_with(task, None, Default::default(), StateHashes::EveryRound, progress)
 }
 
 /// As [`finish`], for the process that has just simulated the job, reusing the evaluations that `background` computed
-/// during the run. `findings` are those about the tables before training.
+/// during the run. `findings` are those about the tables before training, and a strategy has computed `strategy_scores`.
 ///
 /// # Errors
 /// As [`finish`].
 pub fn finish_simulated(
     task: &FinishTask<'_>,
     background: Option<BackgroundEvaluator>,
-    findings: Option<Findings>,
+    (findings, strategy_scores): (Option<Findings>, AgencyScores),
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
-    finish_with(task, background, findings, StateHashes::Last, progress)
+    finish_with(task, background, (findings, strategy_scores), StateHashes::Last, progress)
 }
 
 fn finish_with(
     task: &FinishTask<'_>,
     background: Option<BackgroundEvaluator>,
-    findings: Option<Findings>,
+    (findings, strategy_scores): (Option<Findings>, AgencyScores),
     hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
@@ -168,6 +171,9 @@ fn finish_with(
     });
     let mut summary = summary?;
     summary.trees = trees.transpose()?.flatten();
+    for (agency, scores) in strategy_scores {
+        summary.agency_scores.entry(agency).or_default().extend(scores);
+    }
     summary.seconds.insert("finish".into(), started.elapsed().as_secs_f64());
     let total = summary.seconds.values().sum();
     summary.seconds.insert("total".into(), total);
@@ -265,30 +271,20 @@ fn compute_results(
             target.labels = Some(labels);
         }
         (summary.row_account, summary.table_warnings) = (Some(account), warnings);
-        summary.warnings.extend(plan.unlabelled_targets_warning(task.job, state));
-        summary.warnings.extend(plan.person_weight_warning(
-            task.job,
-            state,
-            replayed.job.declared_counts(),
-        ));
+        summary.warnings.extend(warnings::from_counts(&replayed));
     } else {
         summary.warnings.extend(plan.row_warnings(task.job, state, replayed.job.declared_counts()));
     }
-    summary.warnings.extend(card::missing_targets_warning(&replayed));
-    summary.warnings.extend(task.job.first_rows_warning());
-    summary.warnings.extend(final_evaluation.failed_predictions_warning());
-    summary
-        .warnings
-        .extend(adapted::is_inherited_by(&replayed.job).then(|| adapted::WARNING.to_owned()));
+    summary.warnings.extend(warnings::about_model(&replayed, &final_evaluation));
     summary.warnings.extend(baselines.warning.map(str::to_owned));
-    let SiteResults { sites, decisions: own_decisions, gains } = sites::measure(
+    let SiteResults { sites, decisions: own_decisions, gains, scores } = sites::measure(
         task,
         &replayed,
         &mut evaluator.model_evaluator,
         (tables, &own_tests),
         &baselines,
     )?;
-    (summary.sites, summary.gains) = (sites, gains);
+    (summary.sites, summary.gains, summary.agency_scores) = (sites, gains, scores);
     if let Some(parameters) = first_parameters
         && start::is_trained_further(replayed.job.manifest())
         && !start::is_compared_at_sites(task.job, &own_tests)

@@ -6,7 +6,7 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 use tributary_federation::tables::data::all_rows;
-use tributary_federation::trainers;
+use tributary_federation::{python, trainers};
 use tributary_job::evaluation::{Calibration, LossComparison, NetworkScoring};
 use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, ModelState, Plan};
@@ -170,12 +170,18 @@ impl<'a> ReplayEvaluator<'a> {
             let means = trainers::with_all_cores(|| network.mean_scores(&scoring))?;
             let targets = NetworkTarget::list(replayed.job.spec());
             self.targets = trainers::with_all_cores(|| network.score_targets(&targets))?;
+            // The constant's loss is a mean over records, which the module's loss on a whole test set need not be.
+            let model = if python::scores(&self.job.model) {
+                means.first().copied()
+            } else {
+                evaluation.log_loss
+            };
             let constant = Some(scoring.constant_loss(&means))
                 .filter(|loss| loss.is_finite() && has_constant_baseline(replayed.job.spec()));
             let means = trainers::with_all_cores(|| {
                 calibration::network::measure_means(replayed.job.spec(), &scoring, &mut network)
             })?;
-            return Ok(evaluation.log_loss.zip(constant).map(|(model, constant)| {
+            return Ok(model.zip(constant).map(|(model, constant)| {
                 let loss = LossComparison { model, constant, margin: 0.0 };
                 Calibration { means, ..Calibration::from_network(&replayed.job.spec().model, loss) }
             }));

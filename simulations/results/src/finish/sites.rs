@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tributary_data::Dataset;
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::{SimulationError, join_truncated};
+use tributary_federation::rounds::AgencyScores;
 use tributary_federation::tables::data::Tables;
 use tributary_federation::tables::partition::{Partition, PartitionRule};
 use tributary_federation::trainers;
@@ -33,6 +34,8 @@ pub(super) struct SiteResults {
     pub(super) decisions: Vec<Vec<Decision>>,
     /// [`Summary::gains`].
     pub(super) gains: BTreeMap<String, Gain>,
+    /// [`Summary::agency_scores`].
+    pub(super) scores: AgencyScores,
 }
 
 /// Scores the released model on `own_tests`, each agency's test rows in roster order. If there are none, it is compared with
@@ -121,6 +124,7 @@ pub(super) fn measure(
             shared_perplexity: base_perplexity.and(perplexity(&shared)),
             gain_on_base,
         });
+        results.scores.insert(agency.clone(), shared.by_name(spec));
         results.decisions[index] = scores.decisions;
         shared_scores.push(shared);
         own_scores.extend(alone);

@@ -6,6 +6,7 @@ use std::f64::consts::LN_2;
 use tributary_evidence::charges::{Charges, epsilon_by_round};
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
+use tributary_federation::python;
 use tributary_job::evaluation::{Calibration, Keep, Quality};
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_model_assessment::baselines::{BaselineResult, Baselines, RankedBaselines};
@@ -149,6 +150,9 @@ pub(super) fn summarise(
         bytes_up_per_parameter: bytes_up_per_parameter(replayed),
         round_millis: RoundMillis::from_durations(task.round_millis.clone().unwrap_or(millis)),
         strategy: spec.training.strategy.clone(),
+        module_in_python: python::describe(spec),
+        needs_python: spec.refusal_at_nodes().is_some(),
+        agency_scores: BTreeMap::new(),
         stopped_by_callback: job.manifest().is_simulated() && plan.next(&replayed.state).is_some(),
         trainer: trainers::trainer_name(&spec.model).into(),
         seconds: task.timings.clone(),
@@ -167,6 +171,7 @@ pub(super) fn summarise(
         software_version: env!("CARGO_PKG_VERSION").into(),
     };
     summary.scenario.extend(summary.describe_strategy().map(|text| format!("strategy: {text}")));
+    summary.scenario.extend(summary.module_in_python.clone().map(|text| format!("module: {text}")));
     Ok(Summary { remarks: remarks(replayed, &summary, defaults.as_ref()), ..summary })
 }
 

@@ -21,6 +21,9 @@ pub fn example() -> Summary {
     let (all, without_b) = (names(&["a", "b", "c"]), names(&["a", "c"]));
     Summary {
         strategy: None,
+        module_in_python: None,
+        needs_python: false,
+        agency_scores: Default::default(),
         stopped_by_callback: false,
         remarks: Vec::new(),
         warnings: Vec::new(),

@@ -63,6 +63,9 @@ impl Summary {
         lines.extend(self.row_account.iter().map(|rows| format!("data       {}", rows.summary())));
         lines.extend(self.privacy_lines());
         lines.extend(self.describe_strategy().map(|text| format!("strategy   {text}")));
+        lines.extend(
+            self.module_in_python.iter().map(|text| format!("module     {}", printable(text))),
+        );
         if self.stopped_by_callback {
             lines.push(format!(
                 "stopped    by a callback, after {} training rounds",
@@ -94,6 +97,7 @@ impl Summary {
             (strategy.train, "local training"),
             (strategy.aggregate, "the aggregation"),
             (strategy.server_step, "the server's step"),
+            (strategy.evaluate, "the evaluation at each agency"),
         ];
         let replaced =
             Vec::from_iter(methods.iter().filter(|(has, _)| *has).map(|(_, part)| *part));
@@ -104,10 +108,19 @@ impl Summary {
         } else {
             ""
         };
+        let effect = if replaced.is_empty() {
+            "kept some tensors at each agency".to_owned()
+        } else {
+            format!("replaced {}", replaced.join(" and "))
+        };
+        let scores = if strategy.evaluate && self.epsilon.is_some() {
+            " Each agency's scores have no noise, and are outside epsilon."
+        } else {
+            ""
+        };
         Some(format!(
-            "{} replaced {}.{privacy} The run cannot be verified, or submitted to real agencies.",
-            printable(&strategy.name),
-            replaced.join(" and ")
+            "{} {effect}.{privacy}{scores} The run cannot be verified, or submitted to real agencies.",
+            printable(&strategy.name)
         ))
     }
 
@@ -148,8 +161,13 @@ impl Summary {
                 format_score(quality)
             ));
         }
+        // A loss that Python has computed on the whole test set may have another scale than the constant's.
+        let is_comparable = |found: &&Calibration| {
+            self.own_loss.is_none()
+                || (found.loss.model - self.test_log_loss).abs() <= 1e-3 * self.test_log_loss.abs()
+        };
         if let Some(Calibration { loss, .. }) =
-            self.calibration.as_ref().filter(|_| self.less_is_better())
+            self.calibration.as_ref().filter(|_| self.less_is_better()).filter(is_comparable)
         {
             lines.push(format!(
                 "           {} for a constant prediction",

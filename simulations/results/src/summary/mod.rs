@@ -233,6 +233,15 @@ pub struct Summary {
     /// The Python strategy that has replaced parts of each round, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strategy: Option<StrategySpec>,
+    /// What the researcher's module has computed in Python, and how real nodes would differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub module_in_python: Option<String>,
+    /// Whether real nodes could not run the job, because its strategy, module or metrics exist only in Python.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub needs_python: bool,
+    /// Each agency's metrics on its own test rows, and a strategy's scores there. They have no noise, so epsilon does not cover them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub agency_scores: BTreeMap<String, BTreeMap<String, f64>>,
     /// Whether a callback has ended the run before its last round.
     #[serde(default, skip_serializing_if = "is_false")]
     pub stopped_by_callback: bool,

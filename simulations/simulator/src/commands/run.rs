@@ -49,6 +49,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let Some(out) = args.out.as_ref().filter(|_| !args.plan) else {
         return super::print_plan(scenario, &args.scenario);
     };
+    args.caller.accept_module();
     args.caller.check(&scenario.job, scenario.conditions.protocol)?;
     if let Some(release) = &scenario.conditions.start {
         anyhow::ensure!(
@@ -175,7 +176,12 @@ pub fn run(args: &RunArgs) -> Result<()> {
     };
     let spinner = progress_format.steps();
     let mut progress = |step: &str| spinner.set_message(step.to_owned());
-    let summary = finish_simulated(&task, background, Some(findings), &mut progress)?;
+    let summary = finish_simulated(
+        &task,
+        background,
+        (Some(findings), outcome.strategy_scores),
+        &mut progress,
+    )?;
     folder.publish()?;
     saved.remove_files();
     spinner.finish_and_clear();

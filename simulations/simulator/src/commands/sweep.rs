@@ -71,7 +71,8 @@ fn submit(args: &SweepArgs) -> Result<()> {
     let SweepArgs { sweep: WithTraining { options, training }, assets, cluster, caller } = args;
     anyhow::ensure!(
         caller.socket.is_none(),
-        "a strategy and callbacks run in your Python process, so they cannot be used on a Slurm or Kubernetes cluster"
+        "a strategy, callbacks and a module that needs Python run in your Python process, so they cannot be used on a Slurm or \
+         Kubernetes cluster"
     );
     let mut arguments = training_arguments(training);
     if let Some(assets) = assets {

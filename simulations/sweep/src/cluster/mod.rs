@@ -113,6 +113,7 @@ impl<'a> Submission<'a> {
         arguments.extend(["--jobs".to_owned(), sweep.jobs.to_string()]);
         arguments.extend(sweep.seeds.iter().flat_map(|n| ["--seeds".to_owned(), n.to_string()]));
         arguments.extend(sweep.quick.then(|| "--quick".to_owned()));
+        arguments.extend(sweep.show_withheld.then(|| "--show-withheld".to_owned()));
         arguments.extend(extra_arguments);
         Ok(Self { arguments, name: name(&sweep.file), tasks, paths, options })
     }
@@ -168,8 +169,15 @@ pub(crate) mod tests {
         let out = PathBuf::from("/data/it's \"$HOME\" `x` $(JOB_COMPLETION_INDEX)");
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("toy.toml");
         let jobs = NonZeroUsize::new(2).unwrap();
-        let sweep =
-            experiment::Options { file, out, seeds: Some(2), jobs, task: None, quick: true };
+        let sweep = experiment::Options {
+            file,
+            out,
+            seeds: Some(2),
+            jobs,
+            task: None,
+            quick: true,
+            show_withheld: false,
+        };
         Submission::new(&sweep, vec!["--trainer".into(), "reference".into()], options).unwrap()
     }
 

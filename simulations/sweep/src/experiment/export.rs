@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use super::frame::{Column, Frame};
 use super::plan::TrainingMethod;
-use super::results::{self, COLUMNS, FIGURES, Row, Run, own_column, settings};
+use super::results::{self, COLUMNS, FIGURES, OWN_PREFIX, Row, Run, own_column, settings};
 use super::vary::strip_settings;
-use super::{intervals, plot};
+use super::{intervals, plot, sites};
 
 /// Returns a table with one row per run, including its index and name.
 pub fn runs(runs: &[Run]) -> Frame {
@@ -136,10 +136,9 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     let seeds = rows.iter().map(|row| i64::try_from(row.seeds).ok());
     frame.push("seeds", Column::Integer(seeds.collect()));
     for (name, ..) in results::figures(rows) {
-        // A row with only one seed has no confidence interval.
         let interval_bound = |row: &Row, sign: f64| {
             row.figure(name)
-                .filter(|_| row.seeds > 1)
+                .filter(|_| row.has_intervals())
                 .map(|(mean, half_width)| mean + sign * half_width)
         };
         frame.push(name, real(&|row| row.figure(name).map(|(mean, _)| mean)));
@@ -159,9 +158,9 @@ pub fn curves(rows: &[Row], runs: &[Run]) -> Frame {
         lines.extend(intervals::curves(&group).into_iter().map(|point| (index, row, point)));
     }
     let bound = |sign: f64| {
-        let bounds = lines
-            .iter()
-            .map(|(_, row, point)| (row.seeds > 1).then_some(point.mean + sign * point.half_width));
+        let bounds = lines.iter().map(|(_, row, point)| {
+            row.has_intervals().then_some(point.mean + sign * point.half_width)
+        });
         Column::Real(bounds.collect())
     };
     let mut frame = Frame::default();
@@ -181,6 +180,34 @@ pub fn curves(rows: &[Row], runs: &[Run]) -> Frame {
     frame.push("mean", Column::Real(lines.iter().map(|(.., point)| Some(point.mean)).collect()));
     frame.push("low", bound(-1.0));
     frame.push("high", bound(1.0));
+    frame
+}
+
+/// Returns each agency's mean scores, with one row for each row of [`means`] and agency. `row` counts from 0.
+pub fn agencies(rows: &[Row], runs: &[Run]) -> Frame {
+    let by_row = Vec::from_iter(rows.iter().map(|row| row.scores_by_site(runs)));
+    let mut lines = Vec::new();
+    for (index, (row, by_agency)) in (0..).zip(rows.iter().zip(&by_row)) {
+        lines.extend(by_agency.iter().map(|(agency, scores)| (index, row, *agency, scores)));
+    }
+    let mut frame = Frame::default();
+    frame.push("row", Column::Integer(lines.iter().map(|(index, ..)| Some(*index)).collect()));
+    let labels = lines.iter().map(|(_, row, ..)| Some(plot::row_label(row)));
+    frame.push("label", Column::Text(labels.collect()));
+    let names = lines.iter().map(|(.., agency, _)| Some((*agency).to_owned()));
+    frame.push("agency", Column::Text(names.collect()));
+    for name in sites::metric_names(&by_row) {
+        let is_taken = ["row", "agency"].contains(&name);
+        let column = if is_taken { format!("{OWN_PREFIX}{name}") } else { own_column(name) };
+        for (suffix, sign) in [("", 0.0), ("_low", -1.0), ("_high", 1.0)] {
+            let values = lines.iter().map(|(_, row, _, scores)| {
+                let values = scores.get(name).filter(|_| sign == 0.0 || row.has_intervals())?;
+                let (mean, deviation) = results::mean_and_deviation(values);
+                Some(mean + sign * intervals::half_width(deviation, values.len()))
+            });
+            frame.push(&format!("{column}{suffix}"), Column::Real(values.collect()));
+        }
+    }
     frame
 }
 

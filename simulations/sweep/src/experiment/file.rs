@@ -18,6 +18,7 @@ use tributary_scenario_loader::scenario::load_job;
 use super::InfeasibleCells;
 use super::plan::{Cell, Experiment, TrainingMethod};
 use super::sections::normalise_spelling;
+use super::starts::load_networks;
 use super::tables::{Source, Sources, parse};
 
 /// A parsed sweep file.
@@ -78,6 +79,8 @@ impl Sweep {
         let keys = scenario_settings.chain(overrides).collect();
         let mut experiment =
             Experiment::from_table(keys).map_err(|problem| scenario_error(&path, &problem))?;
+        experiment.models =
+            load_networks(&experiment.networks, path.parent().unwrap_or(Path::new(".")))?;
         normalise_spelling(&mut scenario);
         let job = scenario.get("job").and_then(Value::as_str);
         let job =

@@ -19,11 +19,12 @@ pub fn half_width(deviation: f64, count: usize) -> f64 {
 /// Replaces the rows' standard deviations by interval half-widths.
 pub fn rows(rows: &[Row]) -> Vec<Row> {
     let mut rows = rows.to_vec();
-    for Row { figures, seeds, .. } in &mut rows {
-        figures
+    for row in &mut rows {
+        let count = if row.has_intervals() { row.seeds } else { 1 };
+        row.figures
             .values_mut()
             .flatten()
-            .for_each(|(_, spread)| *spread = half_width(*spread, *seeds));
+            .for_each(|(_, spread)| *spread = half_width(*spread, count));
     }
     rows
 }
@@ -50,7 +51,8 @@ pub fn curves(runs: &[&Run]) -> Vec<CurvePoint> {
         }
     }
     let summarise = |((metric, round), values): ((String, u32), Vec<f64>)| {
-        let ((mean, deviation), seeds) = (mean_and_deviation(&values), values.len());
+        let (mean, deviation) = mean_and_deviation(&values);
+        let seeds = if runs.iter().any(|run| run.shares_start) { 1 } else { values.len() };
         CurvePoint { metric, round, mean, half_width: half_width(deviation, seeds) }
     };
     values.into_iter().filter(|(_, values)| values.len() == runs.len()).map(summarise).collect()

@@ -11,23 +11,26 @@ pub(crate) mod file;
 pub(crate) mod frame;
 mod infeasible;
 mod intervals;
+mod notes;
 pub(crate) mod plan;
 pub(crate) mod plot;
 pub(crate) mod results;
 pub(crate) mod runner;
 mod sections;
+mod sites;
+mod starts;
 mod tables;
 mod task;
 mod vary;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use tributary_federation::error::SimulationError;
+use tributary_federation::python;
 use tributary_federation::rounds::Caller;
 use tributary_federation::trainers::TrainerKind;
-use tributary_messages::{note, warning};
 use tributary_results::results_folder::{Contents, WrittenFiles};
 
 use crate::cells::ProgressCallback;
@@ -40,23 +43,19 @@ pub use infeasible::InfeasibleCells;
 pub use task::Task;
 
 /// File names of the result tables and plots.
-const RESULTS: [&str; 10] = [
+const RESULTS: [&str; 11] = [
     "results.md",
     "results.csv",
     "results.jsonl",
     "means.csv",
     "curves.csv",
+    "agencies.csv",
     "results.parquet",
     "rounds.parquet",
     "comparison.svg",
     "learning.svg",
     "against-epsilon.svg",
 ];
-
-/// What a reader of the results must know if a run had a strategy.
-const STRATEGY_NOTE: &str = "\nRuns with a Python strategy are not cached, and can be neither verified nor submitted. Their epsilon \
-    holds only if the strategy's methods exchange nothing except through their arguments and return values. A strategy that \
-    aggregates sees each agency's own update, which rules out secure aggregation.\n";
 
 /// The options of `tributary sweep`.
 #[derive(Debug, Clone, clap::Args)]
@@ -83,6 +82,9 @@ pub struct Options {
     /// apply instead of the reduction in rounds.
     #[arg(long)]
     pub quick: bool,
+    /// Train even if so many rows are misread that the models may be wrong, and mark the results as unreliable.
+    #[arg(long)]
+    pub show_withheld: bool,
 }
 
 impl Options {
@@ -124,19 +126,27 @@ pub fn run_with_listeners(
     (on_cells_done, on_infeasible): Listeners<'_>,
 ) -> Result<Option<String>, SimulationError> {
     let sweep = Sweep::load(&options.file)?.with_assets(assets)?;
+    caller.accept_module();
     let (cells, invalid_cells) = options.cells(&sweep)?;
     for SweepCell { cell, conditions, .. } in &cells {
-        caller.check(&cell.job, conditions.protocol)?;
+        if cell.method == plan::TrainingMethod::Federated {
+            caller.check(&cell.job, conditions.protocol)?;
+        }
     }
-    if options.task.is_some() && cells.iter().any(|own| caller.takes_part_in(&own.cell.job)) {
-        let problem = "task: tasks share their results through the cache, and runs with a strategy or callbacks are never \
+    let calls_python = |SweepCell { cell, .. }: &SweepCell| {
+        caller.takes_part_in(&cell.job) || python::takes_part_in(&cell.job.model)
+    };
+    if options.task.is_some() && cells.iter().any(calls_python) {
+        let problem = "task: tasks share their results through the cache, and runs that call Python code are never \
             cached: run the whole sweep in one call";
         return Err(SimulationError::Settings(problem.to_owned()));
     }
     let (out, written) = (&options.out, WrittenFiles::open("sweep", &options.out)?);
     written.check(&RESULTS.map(str::to_owned))?;
     on_status("preparing the tables");
-    let runner = Runner::new(&sweep, &written, trainer)?.with_caller(caller);
+    let runner = Runner::new(&sweep, &written, trainer)?
+        .with_caller(caller)
+        .withholding(!options.show_withheld);
     let is_trained =
         |sweep_cell: &SweepCell| runner.cached_run(sweep_cell).is_ok_and(|run| run.is_some());
     let (cells, infeasible_cells) = infeasible::split_feasible(cells, (out, trainer), is_trained)?;
@@ -233,29 +243,11 @@ fn write(
     let runs = &*runs;
     let rows = intervals::rows(&results::rows(runs));
     let mut table = results::markdown(&rows, runs);
-    if rows.iter().any(|row| row.seeds > 1) {
+    if rows.iter().any(results::Row::has_intervals) {
         table +=
             "± is half of the 95 % confidence interval of a mean over the seeds (Student's t).\n";
     }
-    let conventions = cells.iter().filter_map(|sweep_cell| sweep_cell.source.convention_note());
-    for note in BTreeSet::from_iter(conventions) {
-        note!("partition_convention", "{note}").emit();
-        table += &format!("\nNote: {note}.\n");
-    }
-    let warned: Vec<&Run> = runs.iter().filter(|run| !run.warnings.is_empty()).collect();
-    if let Some(Run { name, warnings, .. }) = warned.first() {
-        let text = format!(
-            "{} of {} runs had problems. In {name}, {}",
-            warned.len(),
-            runs.len(),
-            warnings.join(". ")
-        );
-        warning!("run_plan", "{text}").emit();
-        table += &format!("\nWarning: {text}.\n");
-    }
-    if runs.iter().any(|run| run.strategy.is_some()) {
-        table += STRATEGY_NOTE;
-    }
+    table += &notes::announce(runs, cells);
     for InfeasibleCells { name, problem } in infeasible_cells {
         table += &format!("\nLeft out: {name}: {problem}\n");
     }
@@ -268,6 +260,7 @@ fn write(
         ("results.jsonl", lines.join("\n") + "\n"),
         ("means.csv", export::means(&rows, runs).csv()),
         ("curves.csv", export::curves(&rows, runs).csv()),
+        ("agencies.csv", export::agencies(&rows, runs).csv()),
     ];
     let plots = [
         ("comparison.svg", plot::comparison(&rows, &[], "95 % interval")),

@@ -9,10 +9,12 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
+use tributary_job::spec::{LocalSpec, ModelSpec};
 use tributary_job::{JobSpec, WrittenJob};
-use tributary_model_assessment::baselines::{BaselineModels, Passes};
+use tributary_model_assessment::baselines::{BaselineModels, Passes, check_stated};
 
 use super::sections;
+use super::starts::{SHARED_START_NOTE, fixed_start};
 use super::vary::{apply_to_job, variants};
 
 /// The sweep settings of a file.
@@ -24,8 +26,15 @@ pub struct Experiment {
     pub scenario: Option<PathBuf>,
     seeds: Seeds,
     /// Whether every run starts from the job's own initial model. Otherwise the run's seed also determines the
-    /// initialisation.
-    same_start: bool,
+    /// initialisation, unless that is fixed by a module's own weights.
+    pub same_start: Option<bool>,
+    /// The network of each seed, by that seed. The Python package writes these files if a function builds the module.
+    pub networks: BTreeMap<String, PathBuf>,
+    /// The contents of those files.
+    #[serde(skip)]
+    pub models: BTreeMap<String, ModelSpec>,
+    /// The hyperparameters with which the `pooled` or `alone` baseline trains the job's own network.
+    baselines: BTreeMap<TrainingMethod, LocalSpec>,
     /// The baselines to train, without federation or privacy.
     compare: Vec<TrainingMethod>,
     /// The models used for baselines. With `same-network`, each baseline is trained only once instead of once per seed.
@@ -39,7 +48,7 @@ pub struct Experiment {
     /// Settings that override those of the job when `--quick` is given. Without this section, `--quick` runs a tenth of
     /// the rounds.
     quick: Option<Table>,
-    /// Whether each agency has held-out records of its own, in `AGENCY/test.csv`.
+    /// Whether each agency is scored on held-out records of its own.
     pub sites: bool,
     /// Each entry overrides settings of the job or scenario. If a setting is given a list, the sweep runs each value.
     /// If one entry has several lists, the sweep runs every combination of their values.
@@ -124,6 +133,10 @@ pub struct Cell {
     pub scenario: Table,
     /// A baseline's training schedule, if the file gives one.
     pub passes: Option<Passes>,
+    /// A baseline's hyperparameters, if the file states them.
+    pub stated: Option<LocalSpec>,
+    /// Whether all seeds of the cell's row start a custom network from the same weights.
+    pub shares_start: bool,
 }
 
 impl Cell {
@@ -151,6 +164,16 @@ impl Experiment {
     fn checked(self) -> Result<Self, String> {
         if self.compare.contains(&TrainingMethod::Federated) {
             return Err("compare: expected \"pooled\", \"alone\" or \"cyclic\"".into());
+        }
+        let is_unused = |method: &&TrainingMethod| {
+            **method > TrainingMethod::Alone
+                || !self.compare.contains(method)
+                || self.passes.contains_key(method)
+        };
+        if let Some(method) = self.baselines.keys().find(is_unused) {
+            let problem =
+                "expected \"pooled\" or \"alone\", which `compare` must list and `passes` must not";
+            return Err(format!("baselines.{}: {problem}", method.name()));
         }
         if self.passes.keys().any(|method| *method > TrainingMethod::Alone) {
             Err("passes: expected \"pooled\" or \"alone\"".into())
@@ -194,6 +217,11 @@ impl Experiment {
                 "passes: applies only to text models; other baselines train to convergence".into(),
             );
         }
+        for (method, settings) in &self.baselines {
+            check_stated(&job.outline(), settings)
+                .map_err(|problem| format!("baselines.{}: {problem}", method.name()))?;
+        }
+        let shares_start = self.shares_start(&job.model, &seeds)?;
         let (mut base, mut without_privacy) = (as_table(job)?, Table::new());
         without_privacy
             .insert("privacy".into(), Table::from_iter([("mode".into(), "none".into())]).into());
@@ -222,9 +250,12 @@ impl Experiment {
         data_settings.retain(|name, _| sections::affects_tables(name));
         let cells_per_seed = |cell: &Cell| -> Vec<Cell> {
             let with_seed = |seed: &u32| {
-                let mut cell = Cell { seed: *seed, ..cell.clone() };
+                let mut cell = Cell { seed: *seed, shares_start, ..cell.clone() };
                 cell.name = format!("{}-{seed}", cell.name);
-                if !self.same_start {
+                if self.same_start != Some(true) {
+                    if let Some(model) = self.models.get(&seed.to_string()) {
+                        cell.written.model = model.clone();
+                    }
                     cell.written.choose_seed(u64::from(*seed));
                     cell.job = cell.written.outline();
                 }
@@ -251,8 +282,10 @@ impl Experiment {
                 given,
                 scenario,
                 passes,
+                stated: self.baselines.get(&method).copied(),
+                shares_start: false,
             };
-            cells.extend(if self.comparisons == BaselineModels::Best {
+            cells.extend(if self.comparisons == BaselineModels::Best || cell.stated.is_some() {
                 cells_per_seed(&cell)
             } else {
                 vec![cell]
@@ -262,6 +295,25 @@ impl Experiment {
             cells.extend(cells_per_seed(&Cell { name: format!("{name}-{}", row.name), ..row }));
         }
         if seeds.is_empty() { Err("seeds: at least one is required".into()) } else { Ok(cells) }
+    }
+
+    /// Returns whether several seeds all start a custom network from the same weights, or an error if the file forbids that.
+    fn shares_start(&self, model: &ModelSpec, seeds: &[u32]) -> Result<bool, String> {
+        let mut starts = BTreeSet::new();
+        for seed in seeds {
+            let own = self.models.get(&seed.to_string());
+            if own.is_none() && !self.models.is_empty() {
+                return Err(format!("networks: the seed {seed} has none"));
+            }
+            starts.insert(fixed_start(own.unwrap_or(model)));
+        }
+        let is_fixed = starts.len() == 1 && !starts.contains(&None);
+        let is_asked = self.same_start == Some(true) && model.family().custom_network().is_some();
+        let is_shared = seeds.len() > 1 && (is_fixed || is_asked);
+        if is_shared && self.same_start == Some(false) {
+            return Err(format!("same_start: cannot be false, because {SHARED_START_NOTE}"));
+        }
+        Ok(is_shared)
     }
 }
 

@@ -8,6 +8,7 @@ use tributary_job::evaluation::{OWN_LOSS, SQUARED_ERROR};
 use tributary_render::escape_markdown;
 
 use super::plan::{Cell, TrainingMethod};
+use super::sites::{self, ScoresBySite, Site};
 use super::vary::{self, strip_settings};
 
 /// The fields of a run that are always columns of the CSV and Parquet results.
@@ -21,19 +22,13 @@ const NO_PRIVACY: &str = "none";
 const OTHER_COLUMNS: &str = "run,name,label,seeds,round,algorithm,strategy,privacy_unit";
 
 /// The prefix of a network's own metric whose name is taken.
-const OWN_PREFIX: &str = "metric_";
+pub const OWN_PREFIX: &str = "metric_";
+
+/// The most rows of a sweep that all get a column in the table of each agency's scores.
+const MAX_SITE_COLUMNS: usize = 8;
 
 /// The display name of [`Run::explained`].
 const EXPLAINED: &str = "share explained";
-
-/// Metrics on one agency's own held-out records.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Site {
-    /// Fraction of correct predictions.
-    pub accuracy: f64,
-    /// Area under the ROC curve, if the label is binary and both classes occur.
-    pub auc: Option<f64>,
-}
 
 /// Metrics of the agencies' predictions on their own held-out records.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -119,7 +114,7 @@ pub struct Run {
     /// The means of a custom network's own metrics other than its accuracy, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<String, f64>,
-    /// Warnings about gradients and updates that were skipped or cut.
+    /// The warnings that a single run would give about its tables, its rounds and its model.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The algorithm of a federated run.
@@ -128,6 +123,9 @@ pub struct Run {
     /// The name of the run's Python strategy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strategy: Option<String>,
+    /// What the researcher's module has computed in Python, and how real nodes would differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub module_in_python: Option<String>,
     /// What epsilon protects: `record`, `person` or `agency`. It is `none` without differential privacy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub privacy_unit: Option<String>,
@@ -142,6 +140,9 @@ pub struct Run {
     /// entries may set these values differently, or not at all.
     #[serde(skip)]
     pub given: BTreeMap<String, String>,
+    /// As [`Cell::shares_start`].
+    #[serde(skip)]
+    pub shares_start: bool,
 }
 
 impl Run {
@@ -164,7 +165,7 @@ impl Run {
     }
 
     /// Adds what the cell says about the run. A cached run may come from a sweep that described it otherwise.
-    pub fn describe(&mut self, Cell { method, job, given, .. }: &Cell) {
+    pub fn describe(&mut self, Cell { method, job, given, shares_start, .. }: &Cell) {
         let is_federated = *method == TrainingMethod::Federated;
         let algorithm =
             given.get("algorithm").map_or(job.training.algorithm_name(), String::as_str);
@@ -176,6 +177,7 @@ impl Run {
             Unit::Silo => "agency",
         };
         self.given.clone_from(given);
+        self.shares_start = *shares_start;
         self.algorithm = is_federated.then(|| algorithm.to_owned());
         self.strategy = strategy.map(|strategy| strategy.name.clone());
         self.privacy_unit = Some(unit.to_owned());
@@ -214,7 +216,8 @@ impl Run {
 
     /// Mean over the agencies of the accuracy on their own held-out records.
     fn mean_of_sites(&self) -> Option<f64> {
-        let accuracies: Vec<f64> = self.sites.values().map(|site| site.accuracy).collect();
+        let accuracies: Vec<f64> =
+            self.sites.values().map(|site| site.accuracy).collect::<Option<_>>()?;
         (!accuracies.is_empty()).then(|| mean_and_deviation(&accuracies).0)
     }
 
@@ -247,9 +250,24 @@ pub struct Row {
     /// The varied settings of the row's runs.
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
+    /// As [`Cell::shares_start`].
+    #[serde(skip)]
+    pub shares_start: bool,
 }
 
 impl Row {
+    /// Whether the row's runs are independent repetitions, whose spread gives an interval.
+    pub fn has_intervals(&self) -> bool {
+        self.seeds > 1 && !self.shares_start
+    }
+
+    /// Returns each agency's scores in the row's runs.
+    pub fn scores_by_site<'a>(&self, runs: &'a [Run]) -> ScoresBySite<'a> {
+        sites::collect(&Vec::from_iter(
+            runs.iter().filter(|run| self.has(run)).map(|run| &run.sites),
+        ))
+    }
+
     /// Returns the mean and standard deviation of the primary metric, and its display name. The first available one is
     /// used: bits per token, R squared or explained deviance, squared error, a network's own loss unless it has
     /// an accuracy, mean accuracy of the sites, AUC or accuracy.
@@ -340,6 +358,7 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
             delta: run.delta,
             settings: run.settings.clone(),
             privacy_unit: run.privacy_unit.clone(),
+            shares_start: run.shares_start,
             ..Row::default()
         };
         let group: Vec<&Run> = runs.iter().filter(|run| row.has(run)).collect();
@@ -414,8 +433,7 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
             for &(name, _, factor, digits) in &figures {
                 line.push(match row.figure(name).map(|(a, b)| (a * factor, b * factor)) {
                     None => "-".into(),
-                    // A single value has no deviation.
-                    Some((mean, _)) if row.seeds < 2 => format!("{mean:.digits$}"),
+                    Some((mean, _)) if !row.has_intervals() => format!("{mean:.digits$}"),
                     Some((mean, spread)) => format!("{mean:.digits$} ± {spread:.digits$}"),
                 });
             }
@@ -434,13 +452,14 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
     out
 }
 
-/// Renders a table of the accuracy and AUC on each agency's own held-out records, averaged over the seeds. It has
-/// columns for training alone, on the pooled data, and federated without and with privacy.
+/// Renders a table of the accuracy and AUC on each agency's own held-out records, averaged over the seeds. In a large
+/// sweep, it has columns only for training alone, on the pooled data, and federated without and with privacy.
 fn by_site(rows: &[Row], runs: &[Run]) -> String {
     let is_shown = |row: &&Row| match row.what {
         TrainingMethod::Federated => {
             let kind = row.mode.split(", ").next().unwrap_or_default();
-            ["none", "fedavg", "own-intercept", "record"].contains(&kind)
+            rows.len() <= MAX_SITE_COLUMNS
+                || ["none", "fedavg", "own-intercept", "record"].contains(&kind)
         }
         what => what != TrainingMethod::Cyclic,
     };
@@ -448,19 +467,14 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
     for row in rows.iter().filter(is_shown) {
         let epsilon = row.target.map_or(String::new(), |e| format!(", epsilon {e}"));
         header.push(format!("{}{epsilon}", row.label()));
-        let mut sites_by_agency: BTreeMap<&String, Vec<&Site>> = BTreeMap::new();
-        for (agency, site) in runs.iter().filter(|run| row.has(run)).flat_map(|run| &run.sites) {
-            sites_by_agency.entry(agency).or_default().push(site);
-        }
-        for (agency, sites) in sites_by_agency {
-            let accuracies: Vec<f64> = sites.iter().map(|site| site.accuracy * 100.0).collect();
-            let aucs: Option<Vec<f64>> = sites.iter().map(|site| site.auc).collect();
-            let auc =
-                aucs.map_or(String::new(), |aucs| format!(", {:.3}", mean_and_deviation(&aucs).0));
-            let line = lines.entry(agency).or_insert_with(|| vec![agency.clone()]);
+        for (agency, scores) in row.scores_by_site(runs) {
+            let mean = |name: &str| scores.get(name).map(|values| mean_and_deviation(values).0);
+            let Some(accuracy) = mean("accuracy") else { continue };
+            let auc = mean("auc").map_or(String::new(), |auc| format!(", {auc:.3}"));
+            let line = lines.entry(agency).or_insert_with(|| vec![agency.to_owned()]);
             // Write `-` for each earlier configuration that did not include this agency.
             line.resize(header.len() - 1, "-".to_owned());
-            line.push(format!("{:.1}{auc}", mean_and_deviation(&accuracies).0));
+            line.push(format!("{:.1}{auc}", accuracy * 100.0));
         }
     }
     let header: Vec<&str> = header.iter().map(String::as_str).collect();
@@ -511,7 +525,7 @@ mod tests {
         let run = |mode: &str, agency: &str| Run {
             what: TrainingMethod::Federated,
             mode: mode.to_owned(),
-            sites: [(agency.to_owned(), Site { accuracy: 0.75, auc: None })].into(),
+            sites: [(agency.to_owned(), Site { accuracy: Some(0.75), ..Site::default() })].into(),
             ..Run::default()
         };
         let runs = [run("none", "north"), run("record", "south")];

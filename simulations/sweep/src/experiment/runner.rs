@@ -10,13 +10,15 @@ use tributary_data::{Dataset, TokenizerCache};
 use tributary_evidence::charges::epsilon_by_round;
 use tributary_federation::conditions::Conditions;
 use tributary_federation::error::SimulationError;
-use tributary_federation::result_key;
 use tributary_federation::rounds::{Caller, Setup};
 use tributary_federation::tables::data::{Tables, all_rows};
 use tributary_federation::trainers::{self, TrainerKind, with_all_cores};
+use tributary_federation::{python, result_key};
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
+use tributary_messages::withheld::{self, Delivery};
 use tributary_model_assessment::baselines::{self, BaselineModels, Passes};
 use tributary_model_assessment::personal::average_evaluations;
+use tributary_results::finish::model_warnings;
 use tributary_results::results_folder::{Contents, WrittenFiles};
 use tributary_results::summary::RoundMillis;
 use tributary_training::scoring::classes::{ClassScores, decide};
@@ -25,7 +27,8 @@ use tributary_training::{Evaluation, Trainer, evaluate};
 
 use super::file::{Sweep, SweepCell};
 use super::plan::{Cell, TrainingMethod};
-use super::results::{Run, Site};
+use super::results::Run;
+use super::sites::Site;
 use crate::cells::{CellsDone, ProgressCallback, ResultCache, TrainedFederation};
 
 /// Default approximate number of points on a learning curve.
@@ -44,6 +47,8 @@ pub struct Runner<'a> {
     pub trainer: TrainerKind,
     /// Runs the cells' strategies and the callbacks.
     caller: Caller,
+    /// Whether a cell fails if its tables are so misread that its model may be wrong.
+    withholds: bool,
 }
 
 impl<'a> Runner<'a> {
@@ -54,12 +59,17 @@ impl<'a> Runner<'a> {
         trainer: TrainerKind,
     ) -> Result<Self, SimulationError> {
         let cache = ResultCache::new(written.root())?;
-        Ok(Self { sweep, written, cache, trainer, caller: Caller::default() })
+        Ok(Self { sweep, written, cache, trainer, caller: Caller::default(), withholds: false })
     }
 
     /// Lets the cells call the Python process that has started the sweep.
     pub fn with_caller(self, caller: &Caller) -> Self {
         Self { caller: caller.clone(), ..self }
+    }
+
+    /// Sets [`Self::withholds`].
+    pub fn withholding(self, withholds: bool) -> Self {
+        Self { withholds, ..self }
     }
 
     /// Returns a cell's cache key, a hash of the inputs of its result.
@@ -101,14 +111,7 @@ impl<'a> Runner<'a> {
         let differs_from_legacy_curve =
             cell.method == TrainingMethod::Federated && points != legacy_points;
         let curve = differs_from_legacy_curve.then(|| format!("curve {points}"));
-        // With the `sites` setting, personalised models are evaluated on each agency's own test table instead of the
-        // common one. With numeric predictions, the cached run does not show which tables were used, so
-        // `matches_sites_setting` cannot detect the change.
-        let is_personalised =
-            cell.method == TrainingMethod::Federated && !cell.job.training.personal.is_empty();
-        let sites =
-            (experiment.sites && is_personalised && cell.job.data.has_numeric_predictions())
-                .then(|| "sites".to_owned());
+        let stated = cell.stated.map(|settings| format!("{settings:?}"));
         // The baselines that were cached before a regression was among the candidates are too weak.
         let has_candidates = matches!(cell.method, TrainingMethod::Pooled | TrainingMethod::Alone)
             && experiment.comparisons == BaselineModels::Best
@@ -119,7 +122,7 @@ impl<'a> Runner<'a> {
         // A callback may stop a run, whose result must then not stand in for the complete one.
         let python = self.calls_python(sweep_cell).then(|| "python".to_owned());
         let optional_parts =
-            [&faults, &condition_text, &settings, &curve, &sites, &candidates, &metrics, &python];
+            [&faults, &condition_text, &settings, &curve, &stated, &candidates, &metrics, &python];
         parts.extend(optional_parts.into_iter().filter_map(|part| part.as_deref()));
         let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
         result_key::key("tributary/utility/v1", &cell.job, &parts)
@@ -132,22 +135,18 @@ impl<'a> Runner<'a> {
     }
 
     fn calls_python(&self, SweepCell { cell, .. }: &SweepCell) -> bool {
-        cell.method == TrainingMethod::Federated && self.caller.takes_part_in(&cell.job)
+        let is_federated = cell.method == TrainingMethod::Federated;
+        (is_federated && self.caller.takes_part_in(&cell.job))
+            || python::takes_part_in(&cell.job.model)
     }
 
-    /// Whether a stored run with the cell's key may stand in for training it. No key covers Python code.
+    /// Whether a stored run with the cell's key may stand in for training it. No key covers Python code, the setting `sites`, or
+    /// the request for withheld results.
     fn is_reusable(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
-        !self.calls_python(sweep_cell) && self.matches_sites_setting(sweep_cell, run)
-    }
-
-    /// Returns whether the presence of per-agency results in a cached run agrees with the sweep's `sites` setting.
-    /// `sites` is usually not part of the cache key, because adding it would invalidate the results that earlier
-    /// versions of Tributary cached.
-    fn matches_sites_setting(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
-        let expects_sites =
-            self.sweep.experiment.sites && !sweep_cell.cell.job.data.has_numeric_predictions();
+        let is_marked = run.warnings.iter().any(|warning| warning == withheld::MARK);
         let has_sites = !run.sites.is_empty();
-        has_sites == expects_sites
+        !(self.calls_python(sweep_cell) || (is_marked && self.withholds))
+            && has_sites == self.sweep.experiment.sites
     }
 
     /// Calls `train` for each cell without a cached result, with up to `jobs` cells in parallel. The first of the
@@ -190,26 +189,32 @@ impl<'a> Runner<'a> {
         let declared = tables.declared_records(cell.job.privacy.mode);
         cell.job = sweep_cell.conditions.resolve_job(&cell.written, &declared);
         let (cell, job) = (&cell, &cell.job);
-        tables.check(job, &data)?;
-        if self.sweep.experiment.sites && job.data.label.has_targets() {
-            let problem = "sites: a sweep scores single agencies only on one label, and this job has several targets: remove \
-                this setting, and use `tributary run` for each agency's results";
-            return Err(SimulationError::Settings(problem.to_owned()));
+        let findings = tables.check(job, &data)?;
+        tables.check_test(&job.data)?;
+        run.warnings = findings.short_warnings;
+        let way_out =
+            "To train anyway, with results that are marked as unreliable, add --show-withheld";
+        let delivery = withheld::decide(&findings.doubts, !self.withholds, way_out);
+        if delivery.map_err(|withheld| SimulationError::Data(withheld.to_string()))?
+            == Delivery::Marked
+        {
+            run.warnings.push(withheld::MARK.to_owned());
         }
-        let agency_specific = |agency: &String| {
-            let path = data.train(agency).with_file_name("test.csv");
-            Dataset::load_csv(&path, &job.data.for_scoring(), &tables.assets)
-        };
-        let sites =
-            job.agencies.iter().filter(|_| self.sweep.experiment.sites).map(agency_specific);
-        let mut sites = sites.collect::<Result<Vec<_>, _>>()?;
+        let (site_agencies, mut sites): (Vec<usize>, Vec<Dataset>) =
+            self.load_sites(job, &tables)?.into_iter().unzip();
         for test in sites.iter_mut().chain([&mut tables.test]) {
             test.use_real_targets(&job.data, &job.model);
         }
         let tests: Vec<&Dataset> = [&tables.test].into_iter().chain(&sites).collect();
         let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
-        let mut train_baselines = |groups: &[Vec<usize>]| match &cell.passes {
-            Some(passes) => {
+        let mut train_baselines = |groups: &[Vec<usize>]| match (&cell.stated, &cell.passes) {
+            (Some(stated), _) => {
+                let train_group = |group: &Vec<usize>| {
+                    baselines::train_stated((job, stated), (&tables, &tests), group, self.trainer)
+                };
+                groups.iter().map(train_group).collect()
+            }
+            (None, Some(passes)) => {
                 let train_group = |group: &Vec<usize>| {
                     self.train_text_baseline(
                         (job, passes),
@@ -221,7 +226,7 @@ impl<'a> Runner<'a> {
                 };
                 groups.iter().map(train_group).collect()
             }
-            None => baselines::train(
+            (None, None) => baselines::train(
                 job,
                 &tables,
                 groups,
@@ -233,7 +238,7 @@ impl<'a> Runner<'a> {
         let evaluation = match cell.method {
             TrainingMethod::Federated => self.train_federated(
                 (cell, &sweep_cell.conditions),
-                (&tables, &tests),
+                (&tables, &tests, &site_agencies),
                 run,
                 on_status,
             )?,
@@ -246,48 +251,44 @@ impl<'a> Runner<'a> {
                     .iter()
                     .filter_map(|evaluations| evaluations.first().copied())
                     .collect();
-                let agency_specific = per_agency
+                let agency_specific = site_agencies
                     .iter()
                     .enumerate()
-                    .filter_map(|(at, evaluations)| evaluations.get(at + 1).copied());
+                    .filter_map(|(at, agency)| per_agency.get(*agency)?.get(at + 1).copied());
                 [average_evaluations(&common)].into_iter().chain(agency_specific).collect()
             }
         };
-        for (at, evaluation) in evaluation.iter().enumerate() {
-            let agency = at.checked_sub(1).and_then(|at| job.agencies.get(at));
-            if job.data.has_numeric_predictions() {
-                // Per-agency results (`sites`) hold an accuracy, so they are not recorded for numeric predictions.
-                if agency.is_none() {
-                    let loss = Some(require_defined(evaluation.log_loss)?);
-                    if job.model.has_own_loss() {
-                        run.metrics = evaluation.by_name(job);
-                        run.metrics.remove("loss");
-                        (run.loss, run.accuracy) = (loss, run.metrics.remove("accuracy"));
-                    } else {
-                        run.squared_error = loss;
-                    }
-                    run.explained = evaluation.errors.and_then(|errors| errors.explained);
-                }
-                continue;
-            }
-            // Accuracy counts a NaN prediction merely as wrong, so check the loss to detect that training diverged.
-            require_defined(evaluation.log_loss)?;
-            // Several targets have an accuracy only if one of them has classes.
-            if !job.data.label.has_targets() {
-                require_defined(evaluation.accuracy)?;
-            }
-            match agency {
-                Some(agency) => {
-                    let accuracy = require_defined(evaluation.accuracy)?;
-                    run.sites.insert(agency.clone(), Site { accuracy, auc: evaluation.auc });
-                }
-                None => {
-                    (run.accuracy, run.auc, run.bits) =
-                        (evaluation.accuracy, evaluation.auc, bits_per_token(job, evaluation))
-                }
-            }
+        for (agency, evaluation) in site_agencies.iter().zip(evaluation.iter().skip(1)) {
+            // A strategy's own scores are already there, and take precedence.
+            let site = run.sites.entry(job.agencies[*agency].clone()).or_default();
+            *site = Site::from_evaluation(job, evaluation).overridden_by(site);
         }
-        Ok(())
+        record_scores(job, &evaluation.first().copied().unwrap_or_default(), run)
+    }
+
+    /// Returns each agency's own test table with that agency's index, if the sweep asks for their scores.
+    fn load_sites(
+        &self,
+        job: &JobSpec,
+        tables: &Tables,
+    ) -> Result<Vec<(usize, Dataset)>, SimulationError> {
+        if !self.sweep.experiment.sites {
+            return Ok(Vec::new());
+        }
+        if job.data.label.has_targets() {
+            let problem = "sites: a sweep scores single agencies only on one label, and this job has several targets: remove \
+                this setting, and use `tributary run` for each agency's results";
+            return Err(SimulationError::Settings(problem.to_owned()));
+        }
+        let own_tests =
+            tables.data.load_own_tests(&job.agencies, &job.data)?.into_iter().enumerate();
+        let sites = Vec::from_iter(own_tests.filter_map(|(agency, test)| Some((agency, test?))));
+        if sites.is_empty() {
+            let problem = "sites: no agency has test records of its own. Give a test set for each agency, or hold out a share \
+                of a table whose column or partitions name the agencies";
+            return Err(SimulationError::Settings(problem.to_owned()));
+        }
+        Ok(sites)
     }
 
     /// Trains centrally on the texts of a group of agencies. If the cell's method is `Pooled`, also records a learning
@@ -341,7 +342,8 @@ impl<'a> Runner<'a> {
         let stopped = plan.next(state).map(|_| plan.schedule.training_rounds_in(state.completed));
         (run.epsilon, run.rounds, run.momentum) =
             (trained.epsilon, stopped.unwrap_or(training.rounds), training.momentum);
-        run.warnings.clone_from(&trained.warnings);
+        run.warnings.extend_from_slice(&trained.warnings);
+        run.module_in_python = python::describe(job);
         (run.sampling_rate, run.clip_norm) = (privacy.sampling_rate, privacy.clip_norm);
         let final_learning_rate = training.final_learning_rate.unwrap_or(training.learning_rate);
         run.learning_rate = (training.learning_rate, final_learning_rate);
@@ -352,7 +354,7 @@ impl<'a> Runner<'a> {
     fn train_federated(
         &self,
         (cell, conditions): (&Cell, &Conditions),
-        (tables, tests): (&Tables, &[&Dataset]),
+        (tables, tests, site_agencies): (&Tables, &[&Dataset], &[usize]),
         run: &mut Run,
         on_status: ProgressCallback<'_>,
     ) -> Result<Vec<Evaluation>, SimulationError> {
@@ -388,7 +390,8 @@ impl<'a> Runner<'a> {
                 table,
             )
         };
-        let sites = job.agencies.iter().zip(tests.iter().skip(1).copied());
+        let sites =
+            site_agencies.iter().map(|at| &job.agencies[*at]).zip(tests.iter().skip(1).copied());
         let sites = sites.map(|(agency, table)| evaluate_for(Some(agency), table));
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
         let overall = match (personalised.is_empty(), sites.is_empty()) {
@@ -402,6 +405,14 @@ impl<'a> Runner<'a> {
                 average_evaluations(&per_agency.collect::<Result<Vec<_>, _>>()?)
             }
         };
+        run.warnings.extend(model_warnings(
+            &trained.replay,
+            (job, self.trainer, tables),
+            &overall,
+        )?);
+        for (agency, scores) in &trained.strategy_scores {
+            run.sites.insert(agency.clone(), Site::from_scores(scores.clone()));
+        }
         let plan = trained.replay.job.plan();
         if points > 0 {
             let spent = epsilon_by_round(&trained.replay.job_log, plan);
@@ -428,6 +439,32 @@ impl<'a> Runner<'a> {
         }
         Ok([overall].into_iter().chain(sites).collect())
     }
+}
+
+/// Records a run's metrics on the common test table.
+fn record_scores(
+    job: &JobSpec,
+    evaluation: &Evaluation,
+    run: &mut Run,
+) -> Result<(), SimulationError> {
+    // Accuracy counts a NaN prediction merely as wrong, so the loss shows whether training diverged.
+    let loss = Some(require_defined(evaluation.log_loss)?);
+    run.explained = evaluation.errors.and_then(|errors| errors.explained);
+    if job.model.has_own_loss() {
+        run.metrics = evaluation.by_name(job);
+        run.metrics.remove("loss");
+        (run.loss, run.accuracy) = (loss, run.metrics.remove("accuracy"));
+    } else if job.data.has_numeric_predictions() {
+        run.squared_error = loss;
+    } else {
+        // Several targets have an accuracy only if one of them has classes.
+        if !job.data.label.has_targets() {
+            require_defined(evaluation.accuracy)?;
+        }
+        (run.accuracy, run.auc, run.bits) =
+            (evaluation.accuracy, evaluation.auc, bits_per_token(job, evaluation));
+    }
+    Ok(())
 }
 
 /// Writes the job file of each federated combination of settings to the `data` subfolder of the results.

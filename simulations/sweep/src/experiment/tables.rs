@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use toml::{Table, Value};
 use tributary_federation::result_key;
-use tributary_federation::tables::partition::UsedColumns;
+use tributary_federation::tables::partition::{TestRecords, UsedColumns};
 use tributary_job::spec::DataSpec;
 use tributary_settings::LINE_FIELD;
 
@@ -170,7 +170,9 @@ impl Source {
         let data = self.find_or_build(out)?.with_assets(self.scenario.assets.as_deref());
         Ok(match &self.scenario.source {
             DataSource::Partition(partition) => {
+                let is_held_out = matches!(partition.test, TestRecords::Share(_));
                 data.with_person_column(partition.keep_together.clone())
+                    .with_held_out_test(is_held_out)
             }
             _ => data,
         })

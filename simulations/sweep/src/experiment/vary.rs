@@ -118,6 +118,8 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
             given,
             scenario,
             passes: None,
+            stated: None,
+            shares_start: false,
         })
     };
     expanded.iter().zip(&values).map(cell).collect()

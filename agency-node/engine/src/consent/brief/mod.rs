@@ -123,6 +123,9 @@ pub struct WorkSummary {
     pub statistics: bool,
     /// Local epochs per round, or 0 for one gradient step per round.
     pub local_epochs: u32,
+    /// The number of local steps per round that the job states instead of `local_epochs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stated_steps: Option<u32>,
     /// With SCAFFOLD, the number of local steps per round. SCAFFOLD uses this instead of `local_epochs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_steps: Option<u32>,
@@ -365,6 +368,7 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
         training_rounds: spec.training.rounds - plan.schedule.training_rounds_in(plan.first_round),
         statistics: plan.schedule.statistics && plan.first_round == 0,
         local_epochs: spec.training.local.map_or(0, |local| local.epochs),
+        stated_steps: spec.training.local.and_then(|local| local.steps),
         local_steps: plan.main().local_steps,
         gate: description::describe_gate(spec),
         papers: description::describe_card_texts(spec),

@@ -69,6 +69,7 @@ fn vector_contains_only_the_update_of_shared_tensors() {
         let rows = tributary_dp::poisson_sample(data.len(), 1.0, &mut rng).unwrap();
         let settings = LocalTraining {
             epochs: 2,
+            steps: None,
             batch_size: 2,
             optimiser: Optimiser::Sgd { learning_rate: 0.5, momentum: 0.0 },
             seed: rng.next_u64(),

@@ -189,6 +189,7 @@ fn first_round_sets_the_control_variate_to_the_mean_gradient() {
     // training needs no SCAFFOLD correction here, because c and c_i are zero in the first round.
     let settings = tributary_training::local::LocalTraining {
         epochs: 20,
+        steps: None,
         batch_size: 10,
         optimiser: tributary_training::local::Optimiser::Sgd { learning_rate: 0.5, momentum: 0.0 },
         seed: 1,

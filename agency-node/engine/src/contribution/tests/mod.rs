@@ -401,6 +401,7 @@ fn silo_level_update_is_clipped_as_one_unit() {
     let mut rng = SecretRng::danger_deterministic([3; 32]);
     let local = LocalSpec {
         epochs: 3,
+        steps: None,
         batch_size: 32,
         learning_rate: 0.1,
         momentum: 0.5,

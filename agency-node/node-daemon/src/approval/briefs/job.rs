@@ -106,7 +106,10 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
              its records and never sends, but stores until the job ends (SCAFFOLD)"
         ),
         (0, None) => format!("{rounds}, one step of training in each"),
-        (n, None) => format!("{rounds}, with {n} passes over the records in each"),
+        (n, None) => match work.stated_steps {
+            Some(k) => format!("{rounds}, with {k} steps in each"),
+            None => format!("{rounds}, with {n} passes over the records in each"),
+        },
     });
     // Add the fairness gate, and the intended use and limitations for the model card (`papers`).
     lines.extend(work.gate.iter().chain(&work.papers).cloned());

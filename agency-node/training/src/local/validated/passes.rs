@@ -81,13 +81,15 @@ impl Schedule for WholePasses<'_> {
             let count: usize = sources.iter().map(|source| source.rows.len()).sum();
             let settings = LocalTraining {
                 epochs: (MIN_STEPS * BATCH_SIZE).div_ceil(count.max(1)).min(MIN_STEPS) as u32,
+                steps: None,
                 batch_size: BATCH_SIZE,
                 optimiser: self.optimiser(),
                 seed: self.passes.into(),
                 proximal: 0.0,
             };
             let start = std::mem::take(&mut self.parameters);
-            self.parameters = match &self.encoded {
+            let encoded = self.encoded.as_ref().filter(|_| trainer.module_training().is_none());
+            self.parameters = match encoded {
                 Some(encoded) => encoded.train(trainer, start, &settings)?,
                 None => local::train(trainer, sources, normalisation, start, &settings)?,
             };

@@ -5,8 +5,9 @@ use rand_core::SeedableRng;
 
 use super::{Records, Schedule};
 use crate::batch::{Batch, Rows};
+use crate::local::order::shuffle;
 use crate::local::steps::gather;
-use crate::local::{Optimiser, OptimiserState, shuffle};
+use crate::local::{Optimiser, OptimiserState};
 use crate::trainer::{Trainer, TrainerError};
 
 /// Number of records or token windows in a step.

@@ -15,6 +15,7 @@ use crate::scoring::metrics;
 use crate::scoring::network::AppliedNetwork;
 use crate::scoring::numeric_targets::{self, RegressionErrors};
 use crate::scoring::tasks;
+use crate::selected_units::Source;
 use crate::trainer::{EventLosses, TokenLosses, Trainer, TrainerError};
 use tributary_data::PADDING;
 use tributary_data::dataset::Dataset;
@@ -200,6 +201,9 @@ pub fn evaluate_in_parts(
     normalisation: &Normalisation,
     (rows_per_part, report_progress): EvaluationProgress<'_>,
 ) -> Result<Evaluation, TrainerError> {
+    if let Some(module) = trainer.module_scoring() {
+        return Ok(module.score((parameters, normalisation), Source { dataset, rows }, &[])?.0);
+    }
     if !dataset.has_labels() {
         let progress = (rows_per_part, report_progress);
         let windows =

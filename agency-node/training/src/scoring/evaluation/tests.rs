@@ -56,6 +56,7 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
     assert!(before.accuracy.unwrap() < 0.5 && before.auc.is_none());
     let settings = LocalTraining {
         epochs: 5,
+        steps: None,
         batch_size: 256,
         optimiser: Optimiser::Sgd { learning_rate: 0.1, momentum: 0.5 },
         seed: 1,

@@ -158,8 +158,14 @@ fn coefficients_are_those_of_the_partial_likelihood() {
     let before = evaluate(&mut trainer, &parameters, &data, &rows, &normalisation).unwrap();
     for learning_rate in [0.05, 0.01, 0.002] {
         let optimiser = Optimiser::Adam { learning_rate };
-        let settings =
-            LocalTraining { epochs: 30, batch_size: 1000, optimiser, seed: 1, proximal: 0.0 };
+        let settings = LocalTraining {
+            epochs: 30,
+            steps: None,
+            batch_size: 1000,
+            optimiser,
+            seed: 1,
+            proximal: 0.0,
+        };
         let source = [Source { dataset: &data, rows: &rows }];
         parameters = train(&mut trainer, &source, &normalisation, parameters, &settings).unwrap();
     }

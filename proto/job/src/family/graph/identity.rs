@@ -87,6 +87,7 @@ impl Graph {
         });
         let counted: Vec<String> = counted.collect();
         let parts = match (counted.join(", "), functions.join(", ")) {
+            _ if self.python.is_some() => "a module that runs only in Python".to_owned(),
             (counted, functions) if counted.is_empty() && functions.is_empty() => {
                 "nothing is computed".to_owned()
             }

@@ -46,6 +46,9 @@ pub struct Loss {
     /// Up to 8 further measures of quality, whose means over the held-out records an evaluation reports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metrics: Vec<LossMetric>,
+    /// Only in simulations: the names of further metrics, which Python computes on a whole test set. They count towards the 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub whole_metrics: Vec<String>,
 }
 
 /// A measure of quality for one record.
@@ -80,12 +83,20 @@ impl Loss {
         [(self.min, self.max)].into_iter().chain(metrics).collect()
     }
 
+    fn metric_names(&self) -> impl Iterator<Item = &str> {
+        self.metrics
+            .iter()
+            .map(|metric| &metric.name)
+            .chain(&self.whole_metrics)
+            .map(String::as_str)
+    }
+
     fn check(&self) -> Result<(), SpecError> {
-        let problem =
-            format!("there are {} metrics; the maximum is {MAX_METRICS}", self.metrics.len());
-        require(self.metrics.len() <= MAX_METRICS, "model.loss.metrics", problem)?;
+        let count = self.metric_names().count();
+        let problem = format!("there are {count} metrics; the maximum is {MAX_METRICS}");
+        require(count <= MAX_METRICS, "model.loss.metrics", problem)?;
         let mut names = BTreeSet::new();
-        for LossMetric { name, .. } in &self.metrics {
+        for name in self.metric_names() {
             check_line("model.loss.metrics.name", name, MAX_NAME_CHARS)?;
             let problem =
                 format!("{name:?} is empty or is listed twice: give each metric its own name");
@@ -105,7 +116,7 @@ impl ModelSpec {
     /// Returns the names of a custom network's own metrics, in order. Other models have none.
     pub fn own_metric_names(&self) -> impl Iterator<Item = &str> {
         let loss = self.family().custom_network().and_then(|graph| graph.loss.as_ref());
-        loss.into_iter().flat_map(|loss| &loss.metrics).map(|metric| metric.name.as_str())
+        loss.into_iter().flat_map(Loss::metric_names)
     }
 }
 
@@ -188,6 +199,9 @@ impl Graph {
             let problem =
                 format!("value {value} must have one element, the record's loss or metric");
             require(has_one_element, "model.loss", problem)?;
+        }
+        if self.python.is_some() {
+            return Ok(());
         }
         let needed = self.needed_for(&[self.prediction_value()]);
         let reads_target =

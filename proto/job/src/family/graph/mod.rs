@@ -10,6 +10,7 @@ mod lookups;
 mod loss;
 mod parts;
 mod pretrained;
+mod python;
 mod shapes;
 mod step;
 mod target;
@@ -30,6 +31,7 @@ use crate::validation::{SpecError, require};
 pub use base::{FrozenTensor, GraphBase};
 pub use limits::RecordCost;
 pub use loss::{ACCURACY, Loss, LossMetric, MAX_METRICS};
+pub use python::PythonModule;
 pub use step::*;
 pub use target::Target;
 pub use tensor_file::{TensorFile, TensorOrigin};
@@ -69,6 +71,9 @@ pub struct Graph {
     /// The network's own loss, used instead of a label, `target` or `intervals`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
+    /// Only in simulations: a module that runs in the researcher's Python process, in place of `steps`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub python: Option<Box<PythonModule>>,
     /// Records per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,

@@ -1,7 +1,6 @@
 //! Accessors for the name of a step (an operation in a network's graph), the operands and weight tensors that the step
 //! reads, and a recurrent cell's gate count.
 
-use super::Graph;
 use super::step::{
     Argsort, Attention, Cat, Cell, Combine, Conv, Dropout, Embedding, Expand, Fill, Gather, Linear,
     Map, Matmul, Norm, Pad, Parameter, Permute, Pool, Recurrent, Reduce, Reshape, Resize, Slice,
@@ -98,8 +97,6 @@ impl Step {
         names.into_iter().flatten().map(String::as_str).collect()
     }
 }
-
-impl Graph {}
 
 impl Cell {
     /// Returns the number of gates, each of which has its own rows in the weights.

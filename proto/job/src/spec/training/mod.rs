@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::server_rule::ServerRule;
 use self::strategy::StrategySpec;
 use super::{ErrorCollector, SpecError};
-use crate::serde_defaults::is_default;
+use crate::serde_defaults::{is_default, number};
 
 /// Rounds, and the server's optimiser, which is applied to the summed, clipped, noised gradients.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -179,8 +179,12 @@ pub enum OptimiserKind {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LocalSpec {
-    /// Passes over the agency's records in a round.
+    /// Passes over the agency's records in a round; 1 by default.
+    #[serde(default = "number::<1>")]
     pub epochs: u32,
+    /// The minibatches that every agency takes in a round, whatever its size. It replaces `epochs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps: Option<u32>,
     /// Number of records per minibatch.
     pub batch_size: u32,
     /// The local learning rate. The server's learning rate then multiplies the mean model update.
@@ -203,7 +207,7 @@ pub struct LocalSpec {
     pub proximal: f32,
     /// Whether to use SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
     /// learning", Algorithm 1, option II). Each agency corrects its steps with a control variate, an estimate of its
-    /// own mean gradient. All agencies take the same number of steps: the number needed for `epochs` passes over the
+    /// own mean gradient. All agencies take the same number of steps: by default, those of `epochs` passes over the
     /// mean number of records per agency. Requires mode `none`, and plain SGD at the agencies and the server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scaffold: bool,
@@ -304,11 +308,20 @@ fn is_valid_learning_rate(rate: f32) -> bool {
 }
 
 impl LocalSpec {
-    pub(super) fn validate(&self) -> Result<(), SpecError> {
+    /// Checks the range of each setting.
+    ///
+    /// # Errors
+    /// With every setting that is out of range.
+    pub fn validate(&self) -> Result<(), SpecError> {
         let mut errors = ErrorCollector::default();
         let momentum_fits_optimiser = self.optimiser != OptimiserKind::Adam || self.momentum == 0.0;
         for (field, is_valid, bounds) in [
             ("epochs", (1..=1000).contains(&self.epochs), "must be between 1 and 1000"),
+            (
+                "steps",
+                self.steps.is_none_or(|steps| (1..=1_000_000).contains(&steps)),
+                "must be between 1 and 1,000,000",
+            ),
             (
                 "batch_size",
                 (1..=1_048_576).contains(&self.batch_size),
@@ -335,6 +348,13 @@ impl LocalSpec {
 }
 
 impl LocalSpec {
+    /// Returns the passes that a round begins over this many records. Policies limit those of the largest agency.
+    #[must_use]
+    pub fn passes_over(&self, records: u64) -> u32 {
+        let batches = records.div_ceil(self.batch_size.max(1).into()).max(1);
+        self.steps.map_or(self.epochs, |steps| u64::from(steps).div_ceil(batches) as u32)
+    }
+
     /// Learning rate at the agency in a 0-based training round.
     pub fn learning_rate_at(&self, round: u32) -> f32 {
         let exponent = i32::try_from(round).unwrap_or(i32::MAX);

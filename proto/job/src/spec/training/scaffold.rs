@@ -14,7 +14,7 @@ const MIN_LEARNING_RATE: f64 = 1e-9;
 /// the same for all agencies.
 pub(crate) fn local_step_count(local: &LocalSpec, records: f64) -> u32 {
     let batches = (records / f64::from(local.batch_size)).ceil().max(1.0);
-    (f64::from(local.epochs) * batches) as u32
+    local.steps.unwrap_or((f64::from(local.epochs) * batches) as u32)
 }
 
 /// Returns `K eta`, the number of local steps times the decayed local learning rate, for a training round counted

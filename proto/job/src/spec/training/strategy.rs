@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{OptimiserKind, Weighting};
+use crate::family::layout::MAX_PARAMETERS;
 use crate::serde_defaults::is_default;
 use crate::spec::{JobSpec, PrivacyMode, SpecError, check_line, require};
 
@@ -14,7 +15,7 @@ const FIELD: &str = "training.strategy";
 /// Maximum characters in a strategy's name.
 const MAX_NAME_CHARS: usize = 64;
 
-/// The name of a strategy, and which of the three methods it has.
+/// The name of a strategy, and which methods it has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StrategySpec {
@@ -29,12 +30,31 @@ pub struct StrategySpec {
     /// Whether it replaces the server's optimiser.
     #[serde(skip_serializing_if = "is_default")]
     pub server_step: bool,
+    /// Whether it scores the final model at each agency.
+    #[serde(skip_serializing_if = "is_default")]
+    pub evaluate: bool,
+    /// The number of further values that follow an agency's update in its vector. They are clipped, noised and averaged with it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shared_values: u32,
+}
+
+impl JobSpec {
+    /// Returns the number of values that a strategy sends beside each update.
+    #[must_use]
+    pub fn shared_values(&self) -> usize {
+        self.training.strategy.as_ref().map_or(0, |strategy| strategy.shared_values as usize)
+    }
+
+    /// Returns why no real federation accepts the job, if it needs the researcher's Python process.
+    #[must_use]
+    pub fn refusal_at_nodes(&self) -> Option<SpecError> {
+        let strategy = self.training.strategy.as_ref();
+        strategy.map(StrategySpec::refusal).or_else(|| self.model.refusal_at_nodes())
+    }
 }
 
 impl StrategySpec {
-    /// Returns why no real federation accepts the job.
-    #[must_use]
-    pub fn refusal(&self) -> SpecError {
+    fn refusal(&self) -> SpecError {
         let problem = format!(
             "the Python strategy {:?} exists only in simulations, because real agencies run no submitted code: to train \
              with a built-in algorithm instead, remove this setting",
@@ -51,13 +71,22 @@ pub(in crate::spec) fn check(job: &JobSpec) -> Result<(), SpecError> {
         \"mlp\" or your own network";
     let is_named = training.exact_mean || training.strategy.is_some();
     require(!(has_trees && is_named), "model.family", problem)?;
+    check_python_module(job)?;
     let Some(strategy) = &training.strategy else { return Ok(()) };
     check_line("training.strategy.name", &strategy.name, MAX_NAME_CHARS)?;
     let refuse_unless = |is_valid: bool, problem: &str| require(is_valid, FIELD, problem);
     refuse_unless(training.exact_mean, "needs a named algorithm, such as \"fedavg\"")?;
     refuse_unless(
-        training.personal.is_empty() && !training.local.is_some_and(|local| local.scaffold),
-        "cannot be combined with SCAFFOLD or personalised layers: keep an agency's own values in the state of `train`",
+        !training.local.is_some_and(|local| local.scaffold),
+        "cannot be combined with SCAFFOLD: use \"fedavg\", and keep the control variates in `train`",
+    )?;
+    refuse_unless(
+        strategy.shared_values == 0 || strategy.train,
+        "only the method `train` can send shared values: add that method, or remove them",
+    )?;
+    refuse_unless(
+        u64::from(strategy.shared_values) <= MAX_PARAMETERS,
+        "there are more shared values than a model may have parameters",
     )?;
     check_privacy(job, strategy)?;
     refuse_unless(
@@ -66,10 +95,11 @@ pub(in crate::spec) fn check(job: &JobSpec) -> Result<(), SpecError> {
          training, such as \"fedavg\"",
     )?;
     if strategy.train {
+        let has_module = job.model.family().custom_network().is_some();
         refuse_unless(
-            job.data.text.is_none() && job.model.base_sha256().is_none(),
-            "the method `train` does not support texts or a pretrained base, because it would receive neither the tokenizer \
-             nor the base's weights",
+            job.data.text.is_none() && (has_module || job.model.base_sha256().is_none()),
+            "the method `train` would receive neither the tokenizer nor the base of a built-in model for texts: pass your own \
+             module, with the tokens as an array",
         )?;
         refuse_unless(
             training.local.is_none_or(|local| local.proximal == 0.0),
@@ -92,6 +122,23 @@ pub(in crate::spec) fn check(job: &JobSpec) -> Result<(), SpecError> {
         "the method `server_step` replaces the server's optimiser, so its momentum, adaptive rule, schedule and weight decay \
          would have no effect: use \"fedavg\", \"fedprox\" or \"fedsgd\" without those settings",
     )
+}
+
+/// Refuses what a module without steps cannot do. Its gradients exist only for whole batches, so clipping bounds the influence
+/// of an agency's update, but of no single record.
+fn check_python_module(job: &JobSpec) -> Result<(), SpecError> {
+    let Some(module) = job.model.python_module() else { return Ok(()) };
+    let bounds_update = matches!(job.privacy.mode, PrivacyMode::Silo | PrivacyMode::None);
+    let problem = format!(
+        "DP-SGD needs each record's own gradient, and this module has none: {}",
+        module.reason
+    );
+    require(bounds_update, "privacy.mode", problem)?;
+    let problem = format!(
+        "evaluation rounds add up each record's own scores, and this module has none: {}",
+        module.reason
+    );
+    require(job.evaluation.is_none(), "evaluation", problem)
 }
 
 /// Refuses the privacy modes whose epsilon would not hold with the strategy's methods.

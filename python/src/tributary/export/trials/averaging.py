@@ -22,7 +22,7 @@ TRIALS = 12
 
 NO_MEAN = (
     "the metric {name!r} of a batch is not the mean of its records' values, and a job can only average over records. F1, recall, "
-    "AUC and a root of a mean are such metrics. Pass their parts as metrics, such as the true positives or the squared error, or "
+    "AUC, a sum and a root of a mean are such metrics. Pass their parts as metrics, such as the true positives or the squared error, or "
     "compute the metric from the trained module's outputs"
 )
 
@@ -39,12 +39,15 @@ def check_metrics_are_means(objective: Objective, metrics: Mapping[str, Score], 
         # A module that takes one record at a time has no batches.
         return
     trials = [_vary_outputs(batch, [each.output for each in alone], seed) for seed in range(TRIALS)]
+    whole = []
     for name, metric in metrics.items():
         results = (_score(objective, metric, outputs, seed) for seed, outputs in enumerate(trials))
         scored = [result for result in results if result and all(map(math.isfinite, result))]
-        # A sum over the batch, such as the number of right answers, is reported per record too.
-        if not any(all(_is_close(together, total / divisor) for together, total in scored) for divisor in (RECORDS, 1)):
-            raise ExportError(NO_MEAN.format(name=name))
+        whole += [name] * (not all(_is_close(together, total / RECORDS) for together, total in scored))
+    if whole:
+        error = ExportError(NO_MEAN.format(name=whole[0]))
+        error.whole_metrics = tuple(whole)
+        raise error
 
 
 def _vary_outputs(batch: Any, singles: Sequence[Any], seed: int) -> list[Any]:

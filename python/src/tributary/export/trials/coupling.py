@@ -22,6 +22,9 @@ from ..trace import training
 STATISTICS = ("var", "std", "cov", "corrcoef", "median", "matmul", "mm", "einsum", "logsumexp", "max", "min", "amax")
 #: The least cosine between a batch's gradient and the sum of its records' gradients, for a loss that only pools sums.
 MIN_COSINE = 0.5
+SUMMED = "PyTorch sums the loss over a batch, and a node takes the mean"
+WEIGHTED = "PyTorch divides a weighted loss by the weights of a batch's labels, and a node by the harmonic mean of the class weights"
+POOLED = "PyTorch computes this loss over a whole batch, and a node for each record alone"
 
 
 class Call(NamedTuple):
@@ -48,6 +51,15 @@ class Pass:
         return torch.cat(parts) if parts else torch.zeros(1)
 
 
+@dataclass(frozen=True)
+class Batches:
+    """What PyTorch does with several records at once."""
+
+    are_accepted: bool = True
+    #: How its loss then differs from the mean of the records' losses.
+    difference: str | None = None
+
+
 def run(
     objective: Objective, loss: Score, records: Sequence[Tensor], draws: FixedDraws | None = None, is_training: bool = False
 ) -> Pass:
@@ -62,8 +74,8 @@ def run(
     return Pass(output, value.detach(), [None if each is None else each.to_dense() for each in gradients], draws)
 
 
-def check_records_are_separate(objective: Objective, loss: Score) -> None:
-    """Compares a training batch with its records alone. A loss that only divides sums over the batch gets a warning."""
+def compare_with_batch(objective: Objective, loss: Score) -> Batches:
+    """Compares a training batch with its records alone, and refuses a loss that does more than pool their sums."""
     records = objective.made_up()
     singles = [[value[row : row + 1] for value in records] for row in range(RECORDS)]
 
@@ -83,14 +95,14 @@ def check_records_are_separate(objective: Objective, loss: Score) -> None:
         batch = first_pass(records, alone[0].draws.sizes)
     except Exception:  # noqa: BLE001
         # Code that takes one record at a time cannot couple any.
-        return
+        return Batches(are_accepted=False)
     losses, gradient = sum(each.loss for each in alone), torch.stack([each.flat_gradient() for each in alone]).sum(0)
     together = batch.flat_gradient()
     scale = together.abs().max().clamp(min=1e-30)
     for divisor in (RECORDS, 1):
         has_same_loss = check.difference(batch.loss, torch.as_tensor(losses / divisor)) <= check.ROUNDING
         if has_same_loss and check.difference(together / scale, gradient / divisor / scale) <= 10 * check.ROUNDING:
-            return
+            return Batches(difference=WEIGHTED if batch.draws.has_class_weights else SUMMED if divisor == 1 else None)
     reason, place = _first_coupling(calls(records), [calls(record) for record in singles])
     if not reason and not (together.shape == gradient.shape and torch.cosine_similarity(together, gradient, 0) > MIN_COSINE):
         reason = "a record alone does not have the gradient that it has in a batch"
@@ -100,11 +112,7 @@ def check_records_are_separate(objective: Objective, loss: Score) -> None:
             "cannot compare records, as contrastive, ranking and Cox losses do. Reduce only over a record's own "
             "dimensions, and give the output and the target the same shape"
         )
-    warnings.warn(
-        "the loss of a batch is not the mean of its records' losses, as when it divides sums over the whole batch. A job "
-        "computes the loss of each record on its own; reduce over each record's dimensions first to get the same in PyTorch",
-        stacklevel=4,
-    )
+    return Batches(difference=POOLED)
 
 
 def _first_coupling(batch: list[Call], alone: Sequence[list[Call]]) -> tuple[str, Place]:

@@ -18,7 +18,7 @@ from ..interpreter import values
 from ..modules import loaded
 from ..network import Network
 from ..objective import RECORDS, Objective, Score
-from ..refusals import ExportError
+from ..refusals import unsupported
 from ..state import Snapshot, unchanged
 from ..steps import tensor_names
 from ..substitutes import HOOK, FixedDraws
@@ -45,9 +45,9 @@ def check_repeatable(objective: Objective, loss: Score, record: Sequence[Tensor]
     of_loss = loss.named_modules(prefix="loss") if isinstance(loss, nn.Module) else ()
     for name, owner in (*module.named_parameters(), *module.named_modules(), *of_loss):
         if any(getattr(owner, kind, None) for kind in GRADIENT_HOOKS):
-            raise ExportError(HOOK.format(owner=name or "the module"))
+            raise unsupported(HOOK.format(owner=name or "the module"))
         if isinstance(owner, nn.Embedding) and owner.max_norm is not None:
-            raise ExportError(f"{name} has max_norm, which rewrites its weights: normalise the embedding's output instead")
+            raise unsupported(f"{name} has max_norm, which rewrites its weights: normalise the embedding's output instead")
     with unchanged(module) as start:
         # The first call may fill caches.
         coupling.run(objective, loss, record, is_training=True)
@@ -57,9 +57,9 @@ def check_repeatable(objective: Objective, loss: Score, record: Sequence[Tensor]
         coupling.run(objective, loss, record, is_training=True)
         changed += warm.changes()
     if changed:
-        raise ExportError(CHANGING.format(names=_listed(changed)))
+        raise unsupported(CHANGING.format(names=_listed(changed)))
     if generators != _other_generators():
-        raise ExportError(
+        raise unsupported(
             "the module or its loss draws random numbers with Python or NumPy, and a job would repeat one such draw for every "
             "record and round: use torch.rand and torch.where instead"
         )
@@ -80,7 +80,7 @@ def rehearse(
             apart = check.difference(own.reshape(-1), found.reshape(-1))
             if apart > 10 * check.ROUNDING and bool(own.isfinite().all()):
                 cause = _cause(network, [name for name in start.changes() if name not in trained])
-                raise ExportError(f"{what} differs between the module and its exported graph (by {apart:.2g}). {cause}")
+                raise unsupported(f"{what} differs between the module and its exported graph (by {apart:.2g}). {cause}")
 
         suspects: list[str] = []
         for step in range(STEPS):
@@ -92,7 +92,7 @@ def rehearse(
             gradients, differing = _compare_gradients(loss, tensors, expected)
             # Once, rounding may put a value on the other side of a kink, such as a ReLU's.
             if repeated := [name for name in differing if name in suspects]:
-                raise ExportError(
+                raise unsupported(
                     f"the gradient differs between the module and its exported graph for {_listed(repeated[::-1])}: a job "
                     "runs no custom backward(), and follows detach() and no_grad() only if the example is a dictionary. "
                     "Express the gradient with detach(), as in x + (x.round() - x).detach()"
@@ -140,7 +140,7 @@ def _compare_gradients(
     own = {name: gradient for name, gradient in expected.items() if gradient is not None}
     if len(own) < len(expected) or not own:
         # A job would add noise to a parameter that PyTorch leaves alone.
-        raise ExportError(
+        raise unsupported(
             f"the loss has no gradient for the parameters {_listed([name for name in expected or tensors if name not in own])}: "
             "remove detach() and no_grad(), or freeze them with requires_grad_(False)"
         )
@@ -160,7 +160,7 @@ def _load_back(module: nn.Module, network: Network, tensors: Mapping[str, Tensor
     try:
         loaded(module, Model(arrays, {"model": replace(network, base=None).to_dict()}))
     except ValueError as problem:
-        raise ExportError(f"the trained parameters could not be loaded back ({problem}). {_cause(network, [])}") from None
+        raise unsupported(f"the trained parameters could not be loaded back ({problem}). {_cause(network, [])}") from None
 
 
 def _cause(network: Network, changed: Sequence[str]) -> str:

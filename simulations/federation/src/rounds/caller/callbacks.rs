@@ -8,8 +8,8 @@ use tributary_evidence::charges::planned_epsilon_by_round;
 use tributary_job::{Job, ModelState, Plan};
 use tributary_training::{Trainer, evaluate};
 
-use super::link::{Call, Link};
 use crate::error::SimulationError;
+use crate::python::link::{Call, Link};
 use crate::rounds::Setup;
 use crate::tables::data::all_rows;
 use crate::trainers;

@@ -5,7 +5,6 @@
 //! of clipping, noise or sums.
 
 mod callbacks;
-mod link;
 mod strategy;
 
 use std::path::PathBuf;
@@ -15,11 +14,12 @@ use tributary_job::JobSpec;
 use super::Setup;
 use crate::conditions::Protocol;
 use crate::error::SimulationError;
+use crate::python::link::{Call, Link, ModelDescription};
+use crate::python::{self, ModuleOffer};
 
 pub(super) use callbacks::Callbacks;
-pub(super) use link::Link;
 
-/// The hidden options with which the Python package offers its strategies and callbacks.
+/// The hidden options with which the Python package offers its strategies, callbacks and module.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct Caller {
     /// The socket at which the Python package runs strategies and callbacks.
@@ -28,16 +28,34 @@ pub struct Caller {
     /// Send the test metrics to that socket after each training round.
     #[arg(long = "caller-callbacks", hide = true, requires = "socket")]
     pub has_callbacks: bool,
+    /// Let the module at that socket train where no noise is added, for this reason.
+    #[arg(long = "caller-trains", value_name = "REASON", hide = true, requires = "socket")]
+    pub training_reason: Option<String>,
+    /// Let the module at that socket compute the test scores.
+    #[arg(long = "caller-scores", hide = true, requires = "socket")]
+    pub scores: bool,
     /// The name of the run within a sweep.
     #[arg(skip)]
     pub run: Option<String>,
 }
 
 impl Caller {
-    /// Whether a run of this job calls Python code. No cache key covers that code, so such a run is neither cached nor
+    /// Lets all later trainers of this process use the caller's module, if it offers one.
+    pub fn accept_module(&self) {
+        let (training_reason, scores) = (self.training_reason.clone(), self.scores);
+        if let Some(socket) = self.socket.clone().filter(|_| training_reason.is_some() || scores) {
+            python::accept(ModuleOffer { socket, training_reason, scores });
+        }
+    }
+
+    /// Whether the rounds of this job call Python code. No cache key covers that code, so such a run is neither cached nor
     /// resumed.
     #[must_use]
     pub fn takes_part_in(&self, job: &JobSpec) -> bool {
+        self.joins_rounds(job) || python::trains(job)
+    }
+
+    fn joins_rounds(&self, job: &JobSpec) -> bool {
         self.has_callbacks || job.training.strategy.is_some()
     }
 
@@ -46,6 +64,7 @@ impl Caller {
     /// # Errors
     /// If not. The message names the remedy.
     pub fn check(&self, job: &JobSpec, protocol: Protocol) -> Result<(), SimulationError> {
+        python::check(job).map_err(SimulationError::Settings)?;
         let problem = match &job.training.strategy {
             Some(strategy) if self.socket.is_none() => format!(
                 "training.strategy: the job needs the Python strategy {:?}, which no file can hold: repeat the call of \
@@ -53,8 +72,8 @@ impl Caller {
                 strategy.name
             ),
             _ if self.takes_part_in(job) && protocol == Protocol::Full => {
-                "protocol: \"full\" is what real agencies run, and it supports neither a strategy nor callbacks: use \"sums\", \
-                 which gives the same model"
+                "protocol: \"full\" is what real agencies run, and it supports neither a strategy nor callbacks, nor a module \
+                 that trains in Python: use \"sums\", which gives the same model"
                     .to_owned()
             }
             _ if self.has_callbacks && !job.training.personal.is_empty() => {
@@ -67,13 +86,24 @@ impl Caller {
         Err(SimulationError::Settings(problem))
     }
 
-    /// Opens the connection for one run, unless the run calls no Python code.
+    /// Opens the connection for one run, unless the run has neither a strategy nor callbacks.
     pub(super) fn connect(
         &self,
         setup: &Setup<'_>,
         plan: &tributary_job::Plan,
     ) -> Result<Option<Link>, SimulationError> {
-        let socket = self.socket.as_ref().filter(|_| self.takes_part_in(setup.job));
-        socket.map(|socket| Link::open(socket, self.run.as_deref(), setup, plan)).transpose()
+        let job = setup.job;
+        let Some(socket) = self.socket.as_ref().filter(|_| self.joins_rounds(job)) else {
+            return Ok(None);
+        };
+        let begin = Call::Begin {
+            run: self.run.as_deref(),
+            seed: setup.seed,
+            strategy: job.training.strategy.as_ref().map(|strategy| strategy.name.as_str()),
+            agencies: &job.agencies,
+            model: ModelDescription::new((&job.model, &job.data), plan.full_layout()),
+            server_tensors: plan.layout.tensors().iter().map(|own| own.name.as_str()).collect(),
+        };
+        Link::open(socket, &begin).map(Some)
     }
 }

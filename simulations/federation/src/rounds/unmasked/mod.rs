@@ -9,6 +9,7 @@
 mod agency;
 mod faults;
 mod job_log;
+mod strategy;
 mod workers;
 
 use std::ops::ControlFlow;
@@ -18,15 +19,15 @@ use tributary_coordinator::attempts::{AttemptPolicy, NextAttempt};
 use tributary_coordinator::record::{AbortEntry, RoundEntry};
 use tributary_engine::engine::AgencyModel;
 use tributary_engine::engine::unmasked::UnmaskedJob;
-use tributary_job::spec::StrategySpec;
-use tributary_job::{AttemptKind, AttemptPlan, ModelState, OperationPlan, Plan, Summands};
+use tributary_job::{AttemptKind, AttemptPlan, ModelState, OperationPlan, Plan};
 use tributary_secagg::{Digest, Identity};
 
-use super::caller::{Callbacks, Caller, Link};
+use super::caller::{Callbacks, Caller};
 use super::saved::{RunSnapshot, SavedRounds};
 use super::{Outcome, Setup, identity, manifest, plan_job};
 use crate::error::SimulationError;
 use crate::evidence::Evidence;
+use crate::python::link::Link;
 use agency::Agency;
 use faults::Faults;
 use job_log::JobLog;
@@ -277,7 +278,7 @@ impl<'a> Federation<'a> {
         let sum = match self.link.as_ref().filter(|_| aggregates) {
             Some(link) => {
                 let counts = Vec::from_iter(survivors.iter().map(|i| self.setup.declared[*i]));
-                link.aggregate(operation, sums, &counts)?
+                link.aggregate((self.training_round(), operation), sums, &counts)?
             }
             None => conditions.combine(sums, &group_sizes),
         };
@@ -285,32 +286,6 @@ impl<'a> Federation<'a> {
             self.agencies[agency].client_state = Some(value);
         }
         self.certify(&attempt, (&cohort, &survivors), &sum).map(Some)
-    }
-
-    /// Whether the job has a strategy with the selected method.
-    fn has_method(&self, method: fn(&StrategySpec) -> bool) -> bool {
-        self.setup.job.training.strategy.as_ref().is_some_and(method)
-    }
-
-    /// Computes the state after a round. A step that a strategy takes is stored, because no replay can repeat it.
-    fn apply_sum(
-        &mut self,
-        sum: &[i64],
-        summands: Summands,
-    ) -> Result<ModelState, SimulationError> {
-        let job = self.job.job();
-        let Some(link) = self.link.as_ref().filter(|_| self.has_method(|own| own.server_step))
-        else {
-            return job.apply(&self.state, sum, summands).map_err(|e| federation_error(&e));
-        };
-        let applied = job.apply_without_step(&self.state, sum, summands);
-        let (mut next, gradient) = applied.map_err(|e| federation_error(&e))?;
-        if let Some(gradient) = gradient {
-            next.parameters = link.take_server_step(&next.parameters, gradient)?;
-            let bytes: Vec<[u8; 4]> = next.parameters.iter().map(|v| v.to_le_bytes()).collect();
-            self.evidence.steps.insert(self.state.completed, bytes.into_flattened());
-        }
-        Ok(next)
     }
 
     /// Returns the plan of the attempt that a real aggregator would start next.
@@ -441,8 +416,10 @@ impl<'a> Federation<'a> {
                 self.evidence.models.insert(agency.name.clone(), model);
             }
         }
+        let strategy_scores = self.evaluate_at_agencies()?;
         self.evidence.record = self.job_log.lines;
         Ok(Outcome {
+            strategy_scores,
             evidence: self.evidence,
             round_millis: self.round_millis,
             skipped_gradients: self.workers.skipped_gradients(),

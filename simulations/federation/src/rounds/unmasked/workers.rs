@@ -13,10 +13,10 @@ use tributary_training::local::Source;
 use tributary_training::{Trainer, TrainerError};
 
 use super::super::Setup;
-use super::super::caller::Link;
 use super::super::node::derive_seed;
 use super::agency::{Agency, Draws};
 use crate::error::SimulationError;
+use crate::python::{self, link::Link};
 use crate::tables::data::load_records;
 use crate::{parallel, trainers};
 
@@ -60,12 +60,11 @@ struct Worker {
 impl Workers {
     pub fn new(setup: &Setup<'_>) -> Result<Self, SimulationError> {
         let (spec, assets) = (setup.job, setup.data.assets());
-        let model = (&spec.model, &spec.data);
         let count = trainers::concurrency(&spec.model).get().min(spec.agencies.len());
-        // A strategy trains the agencies in the order of the roster, so that its own random draws can be repeated.
-        let count =
-            if spec.training.strategy.as_ref().is_some_and(|own| own.train) { 1 } else { count };
-        let trainers = (0..count).map(|_| trainers::make(setup.trainer, model, &assets));
+        // Python answers one call at a time, and a strategy trains the agencies in the order of the roster.
+        let has_own_training = spec.training.strategy.as_ref().is_some_and(|own| own.train);
+        let count = if has_own_training || python::trains(spec) { 1 } else { count };
+        let trainers = (0..count).map(|_| trainers::make_for_rounds(setup.trainer, spec, &assets));
         let worker = |trainer| Worker {
             trainer,
             sums: Vec::new(),
@@ -150,8 +149,11 @@ impl Worker {
         };
         let train = inputs.training_link.map(|link| {
             move |parameters: &[f32], records: Source<'_>| {
-                let trained =
-                    link.train(task.agency, (parameters, &inputs.state.normalisation), records);
+                let ModelState { completed, normalisation, .. } = inputs.state;
+                let round = inputs.job.job().plan().schedule.training_rounds_in(*completed) + 1;
+                let (model, shared_values) =
+                    ((parameters, normalisation), setup.job.shared_values());
+                let trained = link.train((round, task.agency), model, records, shared_values);
                 trained.map_err(|error| TrainerError::Backend {
                     trainer: "strategy",
                     message: error.to_string(),

@@ -25,6 +25,7 @@ use tributary_value::matching::{ValueIndex, is_missing};
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
 use crate::tables::label::find_label;
+use crate::tables::source_rows;
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat};
 use assignment::{HELD_OUT, assign_rows};
@@ -59,6 +60,8 @@ pub struct Partition {
     /// Whether a training row with none of a classifier's classes is left out, as at a node, instead of being an error.
     /// The agency still learns from it when it trains alone.
     pub skip_unlisted_labels: bool,
+    /// Whether each agency's folder also gets its records' row numbers, by which Python reads a dataset anew.
+    pub keep_row_numbers: bool,
     /// Seed of the assignment.
     pub seed: u64,
 }
@@ -129,6 +132,8 @@ pub struct PartitionSection {
     keep_together: Option<String>,
     #[serde(default)]
     skip_unlisted_labels: bool,
+    #[serde(default)]
+    keep_row_numbers: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -270,6 +275,7 @@ impl PartitionSection {
             by,
             keep_together,
             skip_unlisted_labels: self.skip_unlisted_labels,
+            keep_row_numbers: self.keep_row_numbers,
             seed,
         })
     }
@@ -327,6 +333,8 @@ impl Partition {
             agencies.iter().filter(|_| skips_labels).map(|name| root.unlisted(name));
         let mut unlisted_writer = TableWriter::new(unlisted_paths.collect(), reader.names())?;
         let mut destinations = destination.iter();
+        let mut row_numbers =
+            vec![Vec::new(); if self.keep_row_numbers { agencies.len() } else { 0 }];
         while let Some((row, destination)) = reader.next()?.zip(destinations.next()) {
             let is_unlisted = |at: usize| is_skipped(row.cell(at).text(&mut Vec::new()));
             match *destination {
@@ -335,8 +343,17 @@ impl Partition {
                     unlisted_labels += 1;
                     unlisted_writer.add(agency as usize, row)?;
                 }
-                agency => train_writer.add(agency as usize, row)?,
+                agency => {
+                    row_numbers
+                        .get_mut(agency as usize)
+                        .into_iter()
+                        .for_each(|own| own.push(row.line() as u32));
+                    train_writer.add(agency as usize, row)?;
+                }
             }
+        }
+        for (agency, numbers) in agencies.iter().zip(&row_numbers) {
+            source_rows::write(&root.train(agency), numbers)?;
         }
         train_writer.flush()?;
         unlisted_writer.flush()?;

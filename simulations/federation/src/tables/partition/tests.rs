@@ -29,6 +29,7 @@ fn job(agencies: usize) -> JobSpec {
 fn iid_partition(table: PathBuf, test: TestRecords) -> Partition {
     let format = TableFormat::default();
     Partition {
+        keep_row_numbers: false,
         table,
         format,
         test,

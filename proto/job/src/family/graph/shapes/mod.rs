@@ -47,6 +47,9 @@ impl Graph {
     /// Infers shapes for a vocabulary of size `tokens`, which embedding tables must cover.
     pub(super) fn shapes_for(&self, tokens: u64) -> Result<Vec<Shape>, SpecError> {
         let mut scope = Scope::new(self, tokens)?;
+        if let Some(module) = &self.python {
+            return self.python_shapes(module);
+        }
         for step in &self.steps {
             let number = scope.values.len();
             scope.push_step(step).map_err(|problem| {
