@@ -113,7 +113,10 @@ def train_plainly(task: Task, agencies: list[tuple[Tensor, Tensor]], rounds: int
             states.append(module.state_dict())
         # The agencies have equal sizes.
         shared.load_state_dict({name: sum(state[name] for state in states) / len(states) for name in states[0]})
-    return shared.eval()
+        # `fit` gives a learning curve too.
+        with torch.no_grad():
+            print(task.loss(shared.eval()(task.x[:TEST_RECORDS]), task.y[:TEST_RECORDS]).item())
+    return shared
 
 
 def train_with_tributary(task: Task, agencies: list[tuple[Tensor, Tensor]], rounds: int, seed: int) -> nn.Module:

@@ -3,7 +3,8 @@
 import pandas
 import tributary
 from sklearn.model_selection import train_test_split
-from torch import nn
+from torch import nn, tensor
+from torch.utils.data import TensorDataset
 
 train, test = {}, {}
 for hospital in ("cleveland", "hungarian", "switzerland", "va"):
@@ -12,8 +13,8 @@ for hospital in ("cleveland", "hungarian", "switzerland", "va"):
     x, y = table.drop(columns=[2, 6, 13]).assign(**kinds).to_numpy("float32"), (table[[13]] > 0).to_numpy("float32")
     strata = y if min(y.sum(), (1 - y).sum()) > 2 else None
     x_train, x_test, y_train, y_test = train_test_split(x, y, train_size=0.66, random_state=43, stratify=strata)
-    mean, deviation = x_train.mean(0), x_train.std(0, ddof=1) + 1e-9
-    train[hospital], test[hospital] = ((x_train - mean) / deviation, y_train), ((x_test - mean) / deviation, y_test)
+    x_train, x_test = ((each - x_train.mean(0)) / (x_train.std(0, ddof=1) + 1e-9) for each in (x_train, x_test))
+    train[hospital], test[hospital] = TensorDataset(tensor(x_train), tensor(y_train)), (x_test, y_test)
 
 baseline = {"epochs": 50, "batch_size": 4, "learning_rate": 0.001, "optimiser": "adam"}
 results = tributary.sweep(

@@ -30,6 +30,7 @@ mod round_kinds;
 pub mod source;
 pub mod spec;
 mod stored;
+pub mod vectors;
 pub mod version;
 
 use tributary_settings::{serde_defaults, validation};

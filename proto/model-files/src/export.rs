@@ -12,6 +12,7 @@ use safetensors::SafeTensors;
 use safetensors::tensor::{Dtype, SafeTensorError};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tributary_job::vectors::read_floats;
 use tributary_job::plan::MAX_PARAMETERS;
 use tributary_job::{ParameterLayout, canonical_json};
 
@@ -152,8 +153,7 @@ pub fn decode_model(bytes: &[u8], layout: &ParameterLayout) -> Result<ModelFile,
             let problem = format!("{dtype} of shape {shape:?}, expected F32 of {:?}", tensor.shape);
             return refuse(&tensor.name, problem);
         }
-        let floats = view.data().chunks_exact(4);
-        parameters.extend(floats.map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]])));
+        parameters.append(&mut read_floats(view.data()));
     }
     Ok(ModelFile { parameters, metadata })
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use safetensors::SafeTensors;
 use safetensors::tensor::{Dtype, TensorView};
+use tributary_job::vectors::{are_finite, read_floats};
 use tributary_job::family::graph::TensorFile;
 use tributary_job::spec::ModelSpec;
 use tributary_job::{Job, ParameterLayout};
@@ -82,7 +83,8 @@ pub fn check<'a>(model: &ModelSpec, bytes: &'a [u8]) -> Result<SafeTensors<'a>, 
         }
         // A frozen attention mask may hold infinities.
         let is_trained = carried.trained.iter().any(|trained| trained == name);
-        if floats(tensor.data()).any(|value| value.is_nan() || (is_trained && value.is_infinite()))
+        let values = read_floats(tensor.data());
+        if !are_finite(&values) && (is_trained || values.iter().any(|value| value.is_nan()))
         {
             return Err(damaged(format!("{name:?} has values that are not finite")));
         }
@@ -100,7 +102,7 @@ pub fn attach(job: Job, bytes: Option<&[u8]>) -> Result<Job, TensorFileError> {
     let file = check(&job.spec().model, bytes)?;
     let mut values = BTreeMap::<&str, Arc<[f32]>>::new();
     for name in &carried.trained {
-        values.insert(name, floats(file.tensor(name).map_err(damaged)?.data()).collect());
+        values.insert(name, read_floats(file.tensor(name).map_err(damaged)?.data()).into());
     }
     Ok(job.with_initial_values(&values))
 }
@@ -118,7 +120,7 @@ pub fn write_starting_values(
     for tensor in layout.tensors() {
         if let Ok(carried) = file.tensor(&tensor.name) {
             let own = parameters.iter_mut().skip(tensor.offset);
-            own.zip(floats(carried.data())).for_each(|(own, value)| *own = value);
+            own.zip(read_floats(carried.data())).for_each(|(own, value)| *own = value);
         }
     }
     Ok(())
@@ -166,10 +168,6 @@ fn has_one_row_cleared(tensor: &TensorView<'_>, table: &TensorView<'_>) -> bool 
     let mut changed = pairs.filter(|(new, old)| new != old);
     changed.next().is_some_and(|(row, _)| row.iter().all(|byte| *byte == 0))
         && changed.next().is_none()
-}
-
-fn floats(bytes: &[u8]) -> impl Iterator<Item = f32> {
-    bytes.chunks_exact(4).map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]]))
 }
 
 fn damaged(problem: impl std::fmt::Display) -> TensorFileError {

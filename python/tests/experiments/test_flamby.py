@@ -31,7 +31,7 @@ def plain_loop(algorithm, train, seed):
     """Returns the weights and the bias as one vector."""
     torch.manual_seed(seed)
     model = torch.nn.utils.parameters_to_vector(torch.nn.Linear(13, 1).parameters()).detach()
-    loaders, sizes = [batches(*map(torch.tensor, pair)) for pair in train], torch.tensor([float(len(y)) for _, y in train])
+    loaders, sizes = [batches(*dataset.tensors) for dataset in train], torch.tensor([float(len(dataset)) for dataset in train])
     controls = torch.zeros(len(train), len(model))
     for _ in range(ROUNDS):
         trained, shifts = model.repeat(len(train), 1), (controls.mean(0) - controls) * (algorithm == "scaffold")

@@ -6,6 +6,7 @@ use tributary_dp::sum::BoundedSum;
 use tributary_job::Measurement;
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::LocalSpec;
+use tributary_job::vectors::subtract;
 use tributary_training::TrainerError;
 use tributary_training::local::{LocalTraining, Source, Trained, train_skipping};
 use tributary_training::positions::Positions;
@@ -122,10 +123,9 @@ fn local_update(
     let (trained_parameters, client_state) =
         personal::split_parameters(operation, trained_parameters)?;
     // The update is the old minus the new parameters, so it has the sign of a gradient.
-    let change = |(a, b): (&f32, &f32)| f64::from(*a) - f64::from(*b);
     let mut values: Vec<f64> = match variates {
         Some(variates) if rows.is_empty() => variates.update_without_records(),
-        _ => state.parameters.iter().zip(&trained_parameters).map(change).collect(),
+        _ => subtract(&state.parameters, &trained_parameters),
     };
     values.extend(shared_changes.iter().map(|change| -f64::from(*change)));
     let (sum, finite) = BoundedSum::from_agency_update(values, clip_norm);

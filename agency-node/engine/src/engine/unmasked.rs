@@ -51,13 +51,6 @@ pub struct Addend {
     pub client_state: Option<Vec<f32>>,
 }
 
-/// Adds an agency's `values` to `total`, element by element.
-// Inlining would compile the loop in the caller's crate, whose optimisation level does not vectorise it.
-#[inline(never)]
-pub fn add(total: &mut [i64], values: &[i64]) {
-    total.iter_mut().zip(values).for_each(|(total, value)| *total += value);
-}
-
 impl UnmaskedJob {
     /// Creates the job's noise samplers.
     ///

@@ -100,7 +100,7 @@ pub struct Policy {
     #[serde(default = "default_max_parameters")]
     pub max_parameters: u64,
     /// Maximum number of local training epochs between two rounds. With SCAFFOLD, one epoch processes as many records
-    /// as the job's agencies have on average.
+    /// as the job's agencies have on average. Stated local steps count as the epochs that they begin at the largest agency.
     #[serde(default = "default_max_local_epochs")]
     pub max_local_epochs: u32,
     /// Maximum number of sums in one query.

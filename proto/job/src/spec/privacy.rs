@@ -176,7 +176,7 @@ pub(super) fn default_statistics_noise() -> f64 {
 
 impl PrivacySpec {
     /// Whether the job has no noise, and raises its clip norm until no gradient is clipped.
-    pub(crate) fn widens_clip_norm(&self) -> bool {
+    pub fn widens_clip_norm(&self) -> bool {
         self.adaptive_clip.is_some() && !self.mode.is_private()
     }
 

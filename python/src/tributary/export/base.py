@@ -76,7 +76,7 @@ def find(base: Union[str, os.PathLike[str]], module: nn.Module) -> Base:
             if found is not None:
                 names[name] = found
                 # Zeros and ones are in every file.
-                tells |= bool((tensor != tensor.reshape(-1)[0]).any())
+                tells |= _varies(tensor)
     if not tells:
         raise ExportError(
             f"{base} has none of the module's weights: set `base` to the model that they came from, and load the "
@@ -113,7 +113,7 @@ def with_zero_padding(section: Mapping[str, Any], state: Mapping[str, Tensor]) -
 def remember(model: Model, state: Mapping[str, Tensor]) -> None:
     """Records where a released network's trained tensors came from, so that a later job lists it as a stage."""
     folder = model.save(temporary_folder())
-    _RELEASES.update((content(state[name]), folder) for name in model.tensors if name in state and len(state[name].unique()) > 1)
+    _RELEASES.update((content(state[name]), folder) for name in model.tensors if name in state and _varies(state[name]))
 
 
 @contextlib.contextmanager
@@ -273,6 +273,10 @@ def hash_frozen(module: nn.Module, trained: Optional[Mapping[str, Tensor]] = Non
     """Returns the SHA-256 of the parameters that are frozen or, for a released model, not among its ``trained`` ones."""
     frozen = [each for name, each in module.named_parameters() if (not each.requires_grad if trained is None else name not in trained)]
     return hashlib.sha256(b"".join(map(content, frozen))).hexdigest() if frozen else None
+
+
+def _varies(tensor: Tensor) -> bool:
+    return bool((tensor != tensor.reshape(-1)[0]).any())
 
 
 def _sha256(path: Path) -> str:

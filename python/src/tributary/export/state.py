@@ -38,7 +38,8 @@ class Snapshot:
     def restore(self) -> None:
         for value, contents in self._originals.values():
             if isinstance(value, Tensor):
-                if not _are_equal(value, contents):
+                # An expanded tensor cannot be written to.
+                if value.is_contiguous() or not _are_equal(value, contents):
                     value.data.copy_(contents)
             elif isinstance(value, list):
                 value[:] = contents

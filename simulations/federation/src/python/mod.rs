@@ -59,7 +59,7 @@ pub(crate) fn trains(job: &JobSpec) -> bool {
 /// Whether a job without noise clips each record's gradient, and not just to the range of the encoding.
 fn clips_records(job: &JobSpec) -> bool {
     job.training.local.is_none()
-        && job.privacy.adaptive_clip.is_none()
+        && !job.privacy.widens_clip_norm()
         && job.privacy.clip_norm < job.encoding_range()
 }
 

@@ -1,6 +1,7 @@
 //! A trainer that leaves training, test scores or both to the researcher's module, and everything else to the job's network.
 
 use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_job::vectors::are_finite;
 use tributary_job::{Normalisation, ParameterLayout};
 use tributary_training::local::{Optimiser, Source, Trained};
 use tributary_training::module::{BatchGradient, Descent, ModuleScoring, ModuleTraining};
@@ -76,7 +77,7 @@ impl ModuleTraining for ModuleTrainer {
         let shift = Vec::from_iter(shift.iter().map(|value| *value as f32));
         let arrays = [initial, &numbers, bytemuck::cast_slice(&order), &shift];
         let (Answer { skipped, .. }, parameters) = self.call(&call, &arrays, self.dimension)?;
-        if parameters.iter().all(|value| value.is_finite()) {
+        if are_finite(&parameters) {
             Ok(Trained { parameters, skipped })
         } else {
             Err(TrainerError::NonFinite)

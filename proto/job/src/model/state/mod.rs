@@ -17,6 +17,7 @@ use crate::arithmetic::power;
 use crate::family::layout::ParameterLayout;
 use crate::model::history::{Evaluations, TAG};
 use crate::spec::{AdaptiveClip, OptimiserKind, TrainingSpec};
+use crate::vectors::are_finite;
 
 /// Model, optimiser and normalisation after `completed` rounds.
 #[derive(Debug, Clone, PartialEq)]
@@ -212,9 +213,7 @@ impl ModelState {
 
     /// Whether every number of the model, and of its control variate, is finite.
     pub fn is_finite(&self) -> bool {
-        // Without an early exit, the loop is vectorised.
-        let finite = |values: &[f32]| values.iter().fold(true, |all, v| all & v.is_finite());
-        finite(&self.parameters) && self.control.as_deref().is_none_or(finite)
+        are_finite(&self.parameters) && self.control.as_deref().is_none_or(are_finite)
     }
 
     /// Returns the ratio of the next training round's clip norm to the clip norm set in the job.

@@ -54,10 +54,11 @@ def score(local: LocalModule, reader: BatchReader, count: int, metrics: Sequence
         loss = _loss(local, usable)
     if math.isnan(loss) and any(column.isnan().any() for column in usable.columns[local.objective.input_count :]):
         raise ValueError(MISSING_TARGETS)
+    masks = (numpy.isin(test.positions, numpy.intersect1d(part, usable.positions)) for part in parts)
+    part_losses = [_loss(local, test.select(mask), _select(output, mask)) for mask in masks]
     # Metrics of other libraries need their tensors on the processor.
     output, columns = pytree.tree_map_only(Tensor, Tensor.cpu, (output, list(test.columns)))
     values = [_metric(local, name, output, columns) for name in metrics]
-    part_losses = [_loss(local, usable.select(numpy.isin(usable.positions, part))) for part in parts]
     return Scores([loss, *values, *part_losses], int(is_failed.sum()))
 
 
@@ -77,6 +78,12 @@ def _forward(local: LocalModule, batch: Batch) -> Any:
         return torch.cat(leaves) if leaves[0].dim() else sum(leaf * len(chunk) for leaf, chunk in zip(leaves, chunks)) / len(batch)
 
     return outputs[0] if len(outputs) == 1 else pytree.tree_map(join, *outputs)
+
+
+def _select(output: Any, mask: NDArray[Any]) -> Any:
+    """Returns some records' part of an output, or ``None`` if not all of its tensors have a row for each record."""
+    has_rows = all(leaf.shape[:1] == mask.shape for leaf in pytree.tree_leaves(output) if isinstance(leaf, Tensor))
+    return pytree.tree_map_only(Tensor, lambda tensor: tensor[mask], output) if has_rows else None
 
 
 def _loss(local: LocalModule, batch: Batch, output: Any = None) -> float:

@@ -1,4 +1,4 @@
-"""Local steps and gradients of a module, by PyTorch's own optimisers. A bad record costs only itself."""
+"""Local steps and gradients of a module. A bad record costs only itself."""
 
 from __future__ import annotations
 
@@ -85,10 +85,7 @@ class Training:
 
     def _take_steps(self, descent: Descent, is_careful: bool) -> Arrays:
         parameters = self._parameters()
-        if descent.is_adam:
-            optimiser: torch.optim.Optimizer = torch.optim.Adam(parameters.values(), descent.learning_rate)
-        else:
-            optimiser = torch.optim.SGD(parameters.values(), descent.learning_rate, descent.momentum)
+        optimiser = _make_optimiser([*parameters.values()], descent)
         starts = {name: parameter.detach().clone() for name, parameter in parameters.items() if descent.proximal}
         shifts = {name: torch.tensor(descent.shift[name]).reshape(own.shape).to(own) for name, own in parameters.items() if descent.shift}
         for positions in self._join_singles(descent.batches):
@@ -201,6 +198,30 @@ class Training:
 
     def _has_bad_gradient(self, batch: Batch) -> bool:
         return not self._try(batch)
+
+
+class _PlainSteps:
+    """SGD without momentum. PyTorch's optimiser takes as long for its hooks as a small model does for its gradient."""
+
+    def __init__(self, parameters: Sequence[Tensor], learning_rate: float) -> None:
+        self._parameters, self._learning_rate = parameters, learning_rate
+
+    def zero_grad(self) -> None:
+        for parameter in self._parameters:
+            parameter.grad = None
+
+    def step(self) -> None:
+        for parameter in self._parameters:
+            if parameter.grad is not None:
+                parameter.data.add_(parameter.grad, alpha=-self._learning_rate)
+
+
+def _make_optimiser(parameters: list[Tensor], descent: Descent) -> torch.optim.Optimizer | _PlainSteps:
+    if descent.is_adam:
+        return torch.optim.Adam(parameters, descent.learning_rate, fused=True)
+    if descent.momentum:
+        return torch.optim.SGD(parameters, descent.learning_rate, descent.momentum)
+    return _PlainSteps(parameters, descent.learning_rate)
 
 
 def _to_array(tensor: Tensor, like: NDArray[Any]) -> NDArray[Any]:

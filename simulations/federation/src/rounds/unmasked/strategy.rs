@@ -1,6 +1,7 @@
 //! The parts of the server's work, and the final scores, that a strategy takes over.
 
 use tributary_job::spec::StrategySpec;
+use tributary_job::vectors::write_floats;
 use tributary_job::{ModelState, Summands};
 use tributary_training::local::Source;
 
@@ -39,8 +40,7 @@ impl Federation<'_> {
         }
         next.parameters =
             link.take_server_step(self.training_round(), &next.parameters, gradient)?;
-        let bytes: Vec<[u8; 4]> = next.parameters.iter().map(|v| v.to_le_bytes()).collect();
-        self.evidence.steps.insert(self.state.completed, bytes.into_flattened());
+        self.evidence.steps.insert(self.state.completed, write_floats(&next.parameters));
         Ok(next)
     }
 

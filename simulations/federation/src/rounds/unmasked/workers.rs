@@ -7,7 +7,7 @@ use std::num::NonZeroUsize;
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_dp::SecretRng;
 use tributary_engine::engine::unmasked::{self, Addend, CustomTraining, UnmaskedJob};
-use tributary_job::{ModelState, OperationPlan};
+use tributary_job::{ModelState, OperationPlan, vectors};
 use tributary_secagg::Digest;
 use tributary_training::local::Source;
 use tributary_training::{Trainer, TrainerError};
@@ -206,7 +206,7 @@ fn add(total: &mut Vec<i64>, values: Vec<i64>) {
     if total.is_empty() {
         *total = values;
     } else {
-        unmasked::add(total, &values);
+        vectors::add(total, &values);
     }
 }
 
