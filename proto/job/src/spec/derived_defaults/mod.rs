@@ -7,6 +7,7 @@
 mod clipping;
 mod counts;
 mod exact_mean;
+mod few_rounds;
 pub(super) mod heads;
 mod held_out;
 #[cfg(test)]

@@ -11,7 +11,8 @@ use tributary_dp::Unit;
 
 use super::measurements::concentrated_mu;
 use super::{
-    CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, WrittenJob, heads, round_to_two_digits,
+    CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, WrittenJob, few_rounds, heads,
+    round_to_two_digits,
 };
 use crate::family::graph::GraphTensor;
 use crate::family::{Graph, ModelSpec};
@@ -157,6 +158,9 @@ const TARGET_CLIP_NORM: f64 = 0.1;
 /// The norm of the noise on a round's mean gradient, in clip norms, at which an own loss is clipped at its median.
 const BALANCED_NOISE: f64 = 0.2;
 
+/// The range of the searched clip norm, in multiples of the median gradient norm.
+const CLIP_MULTIPLES: (f64, f64) = (0.5, 4.0);
+
 /// A custom network gets 50 rounds for each 1,000 of its records times mu, within this range. With a weak signal, further steps
 /// only add noise. `docs/reference/results/networks.md` has the trials.
 const GRAPH_ROUNDS_RANGE: (f64, f64) = (100.0, 300.0);
@@ -234,6 +238,12 @@ pub(super) fn default_settings(
     {
         defaults = DefaultSettings { momentum: MOMENTUM, ..defaults.with_rate(ADAPTIVE_RATE) };
     }
+    // A custom network has plain SGD as its default only with the steps of a table's model, which follow the rounds.
+    let has_fixed_steps = job.model.family().name() == "cnn"
+        || (whole_network(job).is_some() && defaults.optimiser == OptimiserKind::Adam);
+    if has_fixed_steps && privacy.mode.is_private() {
+        defaults = few_rounds::adjust(defaults, job, written);
+    }
     defaults
 }
 
@@ -265,7 +275,7 @@ fn graph_schedule(job: &JobSpec, written: &WrittenJob, records: f64) -> (u32, f6
     let (fewest, most) = GRAPH_ROUNDS_RANGE;
     let earned = 50.0 * (records * mu(job) / 1000.0).floor();
     let usual = earned.clamp(fewest, most);
-    // Stated rounds beyond these limits change the passes instead of the batches.
+    // Further stated rounds add passes. `few_rounds` enlarges the batches of a private job with fewer.
     let rounds = written.stated.rounds.map_or(usual, f64::from).clamp(fewest, usual);
     let rate = if job.privacy.mode.is_private() {
         GRAPH_PASSES.0 * (earned / most).clamp(1.0, 2.0) / rounds
@@ -399,7 +409,12 @@ pub(super) fn clip_search(
         return None;
     }
     let noise = gradient_noise(job, records);
-    let multiple = round_to_two_digits((BALANCED_NOISE / noise).powi(2).clamp(0.5, 4.0));
+    let (lowest, highest) = (CLIP_MULTIPLES.0, CLIP_MULTIPLES.1 * few_rounds::clip_factor(job));
+    if highest < lowest {
+        // The default clip norm of 1 also clips most gradients of a cross-entropy, and spends no rounds on a search.
+        return None;
+    }
+    let multiple = round_to_two_digits((BALANCED_NOISE / noise).powi(2).clamp(lowest, highest));
     Some(AdaptiveClip { fixed_multiple: Some(multiple), ..AdaptiveClip::default() })
 }
 
