@@ -112,6 +112,18 @@ fn has_data(name: &str) -> bool {
     exists
 }
 
+/// Writes 100 pictures for training and for the test, in the format of MNIST.
+fn write_pictures(scripts: &Scripts) {
+    // The scripts skip the files' headers, so digits serve as headers, pixels and classes alike.
+    for (name, bytes) in [("images-idx3", 16 + 100 * 784), ("labels-idx1", 8 + 100)] {
+        for part in ["train", "t10k"] {
+            let path = scripts.path(&format!("{part}-{name}-ubyte"));
+            fs::write(&path, Vec::from_iter((0..10u8).cycle().take(bytes))).unwrap();
+            call_within(Command::new("gzip").arg(path), TIMEOUT).ok();
+        }
+    }
+}
+
 fn count_lines(path: &Path) -> usize {
     fs::read_to_string(path).unwrap().lines().count()
 }
@@ -364,17 +376,21 @@ fn custom_networks_are_compared_with_opacus() {
 #[ignore = "a benchmark"]
 fn a_published_table_is_reproduced() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
-    // The script skips the files' headers, so digits serve as headers, pixels and classes alike.
-    for (name, bytes) in [("images-idx3", 16 + 100 * 784), ("labels-idx1", 8 + 100)] {
-        for part in ["train", "t10k"] {
-            let path = scripts.path(&format!("{part}-{name}-ubyte"));
-            fs::write(&path, Vec::from_iter((0..10u8).cycle().take(bytes))).unwrap();
-            call_within(Command::new("gzip").arg(path), TIMEOUT).ok();
-        }
-    }
+    write_pictures(&scripts);
     scripts.run("training/published.py . --seeds 1 --rounds 1 --alone", "| added noise |");
     // This mode downloads the ResNet from the model hub.
     scripts.run("training/published.py . --resnet --seeds 1 --rounds 1", "| rate of the body |");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn the_defaults_of_few_rounds_are_compared_with_tuned_settings() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    write_pictures(&scripts);
+    let rows = "23,1,21,2,1970,2,30,1,False\n51,2,22,1,440,0,45,2,True\n".repeat(50);
+    let header = "AGEP,COW,SCHL,MAR,OCCP,RELP,WKHP,SEX,PINCP";
+    fs::write(scripts.path("incomes.csv"), format!("{header}\n{rows}")).unwrap();
+    scripts.run("training/few_rounds.py . incomes.csv --seeds 1 --rounds 1", "| digits | tuned |");
 }
 
 #[test]
