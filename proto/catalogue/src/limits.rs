@@ -146,10 +146,16 @@ impl Limits {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// Returns every policy limit that a job would violate. `epsilon` is the job's planned epsilon. The remaining
-    /// budget is not checked.
+    /// Returns every policy limit that a job would violate at an agency with `declared_records` records. `epsilon` is the
+    /// job's planned epsilon. The remaining budget is not checked.
     #[must_use]
-    pub fn violations(&self, spec: &JobSpec, plan: &Plan, epsilon: Option<f64>) -> Vec<Violation> {
+    pub fn violations(
+        &self,
+        spec: &JobSpec,
+        plan: &Plan,
+        epsilon: Option<f64>,
+        declared_records: u64,
+    ) -> Vec<Violation> {
         let mut found = Vec::new();
         let mut add = |key, text: String| found.push(Violation { key, text });
         if !self.allows_dataset {
@@ -182,7 +188,7 @@ impl Limits {
             }
         }
         let local_epochs =
-            spec.training.local.map_or(0, |local| local.passes_over(plan.main().max_records));
+            spec.training.local.map_or(0, |local| local.passes_over(declared_records));
         for (key, quantity, needed, allowed) in [
             (
                 "max_rounds",

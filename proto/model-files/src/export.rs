@@ -12,8 +12,9 @@ use safetensors::SafeTensors;
 use safetensors::tensor::{Dtype, SafeTensorError};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tributary_job::vectors::read_floats;
 use tributary_job::plan::MAX_PARAMETERS;
+use tributary_job::vectors::read_floats;
+use tributary_job::vectors::write_floats;
 use tributary_job::{ParameterLayout, canonical_json};
 
 use crate::description::{DescriptionError, KEY_REGRESSION, ModelDescription};
@@ -120,11 +121,7 @@ pub fn encode_model(
     let mut out = encode_header(&Value::Object(header), end)?;
     for tensor in tensors {
         let values = &parameters[tensor.offset..tensor.offset + tensor.len()];
-        let start = out.len();
-        out.resize(start + values.len() * 4, 0);
-        for (to, value) in out[start..].chunks_exact_mut(4).zip(values) {
-            to.copy_from_slice(&value.to_le_bytes());
-        }
+        out.extend_from_slice(&write_floats(values));
     }
     Ok(out)
 }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use safetensors::SafeTensors;
 use safetensors::tensor::{Dtype, TensorView};
-use tributary_job::vectors::{are_finite, read_floats};
 use tributary_job::family::graph::TensorFile;
 use tributary_job::spec::ModelSpec;
+use tributary_job::vectors::{are_finite, read_floats};
 use tributary_job::{Job, ParameterLayout};
 
 use crate::export::metadata;
@@ -84,8 +84,7 @@ pub fn check<'a>(model: &ModelSpec, bytes: &'a [u8]) -> Result<SafeTensors<'a>, 
         // A frozen attention mask may hold infinities.
         let is_trained = carried.trained.iter().any(|trained| trained == name);
         let values = read_floats(tensor.data());
-        if !are_finite(&values) && (is_trained || values.iter().any(|value| value.is_nan()))
-        {
+        if !are_finite(&values) && (is_trained || values.iter().any(|value| value.is_nan())) {
             return Err(damaged(format!("{name:?} has values that are not finite")));
         }
     }

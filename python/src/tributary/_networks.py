@@ -301,7 +301,10 @@ class Program:
                 error.args = (f"{error}\n  Only DP-SGD and real agencies need this: with epsilon=None, the module trains in Python",)
                 raise
             refusal = error
-        return try_types(functools.partial(describe_module, refusal=refusal))
+        if self._stage:
+            # Only a network with steps can have a base.
+            self.origin, self._stage = load_model(self._stage), None
+        return try_types(functools.partial(describe_module, refusal=refusal, origin=self.origin, has_noise=simulation.has_noise))
 
     def _compare_with_stage(self, bounds: Mapping[str, tuple[float, float]]) -> dict[str, tuple[float, float]]:
         """Returns the bounds that determine each input's replacement for missing values, and warns of inputs on another scale.

@@ -1,6 +1,8 @@
 """Modules that train in Python, because they are given a dataset or cannot be exported. Needs torch, transformers and PEFT."""
 
+import collections
 import copy
+import json
 import pickle
 import tempfile
 import unittest
@@ -18,6 +20,7 @@ from experiments import plain
 from experiments.data import blobs, fit, sweep, unequal_agencies
 
 FULL_BATCHES = {"rounds": 3, "local_steps": 2, "batch_size": "full", "local_learning_rate": 0.1}
+AGENCY_PRIVACY = {"epsilon": 4, "privacy_unit": "agency", "rounds": 2, "local_steps": 2}
 
 
 def network(*middle):
@@ -35,6 +38,18 @@ def as_datasets(agencies):
 
 def cox(risk, time):
     return -(risk - torch.logsumexp(risk[None] + torch.log((time[None] >= time[:, None]).float()), 1)).mean()
+
+
+def centred(output, y):
+    return functional.cross_entropy(output - output.mean(0), y)
+
+
+def statement(fitted):
+    return json.loads((fitted.run.folder / "privacy-statement.json").read_text(encoding="utf-8"))
+
+
+def earlier_epsilons(fitted):
+    return [stage.get("epsilon") for stage in statement(fitted)["model"]["earlier_stages"]]
 
 
 class Noisy(Dataset):
@@ -129,6 +144,40 @@ class AgainstPlainLoops(unittest.TestCase):
         fitted = fit(unequal_agencies(), model=module, loss=loss, **FULL_BATCHES)
         self.assertLess(fitted.module[3].weight.norm(), 0.3 * module[3].weight.norm())
 
+    def test_a_head_that_starts_at_zero_does_not_hide_a_loss_over_the_batch(self):
+        agencies, module = unequal_agencies(), network()
+        nn.init.zeros_(module[-1].weight)
+        fitted = fit(agencies, test=blobs(50), model=module, loss=centred, **FULL_BATCHES)
+        self.assertFalse(fitted.runs_at_nodes or module[-1].weight.any())
+        plain.assert_same(fitted.module, plain.fedavg(module, agencies, centred, 3, 0.1, 2))
+
+
+class AgencyPrivacy(unittest.TestCase):
+    def test_no_agency_sees_what_the_module_remembered_of_another(self):
+        seen = []
+
+        class Remembering(nn.Sequential):
+            def forward(self, x):
+                seen.append((self.calls.item(), len(self.batches), len(self.sizes)))
+                self.calls += 1
+                self.batches.append(x.detach())
+                self.sizes.add(len(self.batches))
+                return super().forward(x)
+
+        module = Remembering(*normalised())
+        module.calls, module.batches, module.sizes = numpy.zeros(()), collections.deque(), set()
+        fitted = fit(unequal_agencies(), test=blobs(50), model=module, **AGENCY_PRIVACY)
+        self.assertEqual((module.calls, len(module.batches), len(module.sizes)), (0, 0, 0))
+        self.assertIn((1, 1, 1), seen)
+        self.assertLess(numpy.max(seen), 2 * len(unequal_agencies()))
+        self.assertEqual(statement(fitted)["simulation"], "strategy")
+        self.assertLessEqual(fitted.run.summary["epsilon"], 4)
+
+    def test_a_batch_counter_takes_no_share_of_the_clip_norm(self):
+        fitted = fit(unequal_agencies(), test=blobs(50), model=normalised(), **AGENCY_PRIVACY)
+        self.assertIn("1.running_mean", fitted.tensors)
+        self.assertNotIn("1.num_batches_tracked", fitted.tensors)
+
 
 class Records(unittest.TestCase):
     def test_a_dataset_is_read_in_every_step_and_the_seed_decides_its_draws(self):
@@ -210,3 +259,28 @@ class Continuing(unittest.TestCase):
             module = fitted.module
             totals.append(fitted.run.summary.get("model_privacy"))
         self.assertIn("3 stages", str(totals[2]) + fitted.card)
+
+    def test_an_exported_stage_counts_before_one_in_python(self):
+        first = fit(unequal_agencies(), test=blobs(50), model=network(), **AGENCY_PRIVACY)
+        second = fit(unequal_agencies(), test=blobs(50), model=first.module, loss=centred, **AGENCY_PRIVACY)
+        self.assertEqual(earlier_epsilons(second), [statement(first)["claims"]["epsilon"]])
+
+    def test_frozen_layers_bring_their_stage(self):
+        def stage(module, **options):
+            return fit(unequal_agencies(), test=blobs(50), model=module, loss=centred, **options)
+
+        backbone = stage(network(), **FULL_BATCHES).module.requires_grad_(False)
+        for start in (nn.init.zeros_, nn.init.normal_):
+            with self.subTest(start.__name__):
+                head = nn.Linear(4, 4, bias=False)
+                start(head.weight)
+                second = stage(nn.Sequential(*backbone, head), **AGENCY_PRIVACY)
+                self.assertEqual(earlier_epsilons(second), [None])
+                self.assertEqual(len(earlier_epsilons(stage(second.module, **AGENCY_PRIVACY))), 2)
+
+    def test_layers_that_were_frozen_in_python_keep_their_values_when_they_thaw(self):
+        agencies, start = unequal_agencies(), normalised()
+        start[0].requires_grad_(False)
+        thawed = fit(agencies, test=blobs(50), model=start, **FULL_BATCHES).module.requires_grad_()
+        expected = plain.fedavg(thawed, agencies, functional.cross_entropy, 3, 0.1, 2)
+        plain.assert_same(fit(agencies, test=blobs(50), model=thawed, **FULL_BATCHES).module, expected)

@@ -36,12 +36,13 @@ pub fn build(Replay { job, job_log, .. }: &Replay) -> Result<PrivacyStatement, S
     }
     let statement =
         statement::build(job).map_err(|e| SimulationError::evidence("privacy statement", e))?;
+    // A module without steps trains as a strategy does, under the same assumption.
+    let runs_own_code =
+        job.spec().training.strategy.is_some() || job.spec().model.python_module().is_some();
     Ok(match (job.manifest().is_simulated(), job_log.unmasked) {
         (false, _) => statement,
         (true, false) => statement.simulated(Simulation::Masked),
-        (true, true) if job.spec().training.strategy.is_some() => {
-            statement.simulated(Simulation::Strategy)
-        }
+        (true, true) if runs_own_code => statement.simulated(Simulation::Strategy),
         (true, true) => statement.simulated(Simulation::Unmasked),
     })
 }

@@ -100,7 +100,7 @@ pub struct Policy {
     #[serde(default = "default_max_parameters")]
     pub max_parameters: u64,
     /// Maximum number of local training epochs between two rounds. With SCAFFOLD, one epoch processes as many records
-    /// as the job's agencies have on average. Stated local steps count as the epochs that they begin at the largest agency.
+    /// as the job's agencies have on average. Stated local steps count as the epochs that they begin over this node's declared records.
     #[serde(default = "default_max_local_epochs")]
     pub max_local_epochs: u32,
     /// Maximum number of sums in one query.
@@ -398,8 +398,7 @@ impl Policy {
             );
             return refuse(text);
         }
-        let epochs =
-            spec.training.local.map_or(0, |local| local.passes_over(plan.main().max_records));
+        let epochs = spec.training.local.map_or(0, |local| local.passes_over(declared_records));
         if epochs > self.max_local_epochs {
             let text = format!(
                 "the job has {epochs} local epochs; the policy allows at most {}",

@@ -426,3 +426,15 @@ fn a_minimum_of_version_15_refuses_a_public_split() {
         assert_eq!(policy.apply(PolicyCheck::Mode, &job(spec.clone()), "a").is_ok(), is_admitted);
     }
 }
+
+#[test]
+fn stated_steps_count_as_passes_over_this_nodes_records() {
+    let local = "[training.local]\nsteps = 2000\nbatch_size = 10\nlearning_rate = 0.5\n";
+    let text = crate::fixtures::job_without_noise().replace("sampling_rate = 0.5\n", "") + local;
+    let job = job(tributary_job::JobSpec::from_toml(&text).unwrap());
+    let policy = crate::fixtures::policy();
+    assert_eq!(policy.check_size(&job, 1000), Ok(()));
+    assert!(policy.check_size(&job, 100).unwrap_err().text.contains("200 local epochs"));
+    // A node checks the job of a starting model without loading records.
+    assert_eq!(policy.check_size(&job, 0), Ok(()));
+}

@@ -59,9 +59,13 @@ pub fn several_network_targets(model: &str) -> Vec<String> {
 
 /// Returns `model.inputs`, or nothing if the text is no network.
 fn parse_inputs(model: &str) -> Vec<Value> {
-    let file = split_sections(model).0.parse::<Table>().ok().filter(|file| file.len() == 1);
-    let inputs = file.as_ref().and_then(|file| file.get("model")?.get("inputs")?.as_array());
-    inputs.cloned().unwrap_or_default()
+    let inputs = parse_model(model).and_then(|section| section.get("inputs")?.as_array().cloned());
+    inputs.unwrap_or_default()
+}
+
+fn parse_model(model: &str) -> Option<Value> {
+    let file = split_sections(model).0.parse::<Table>().ok();
+    file.filter(|file| file.len() == 1)?.remove("model")
 }
 
 fn input_column(input: &Value) -> Option<String> {
@@ -170,6 +174,10 @@ impl NetworkDraft {
             privacy_section(settings, self.person.is_some()),
             dataset = quoted(&settings.dataset),
         );
+        // A module that trains in Python needs a privacy mode that only the caller's later settings can give.
+        if parse_model(model).is_some_and(|section| section.get("python").is_some()) {
+            return Ok(text);
+        }
         JobSpec::from_toml(&text).map(|_| text)
     }
 }

@@ -91,7 +91,7 @@ def export(
 
     if not isinstance(module, torch.nn.Module):
         raise TypeError(f"module must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
-    stated = Origin.read(origin)
+    stated = Origin.read(origin, module)
     if base is not None and stated and stated.tensors:
         raise ExportError("an earlier job as the `origin` cannot be combined with a `base`: give one of them")
     own = stated.as_base(module) if stated else None

@@ -18,7 +18,7 @@ import torch
 from torch import Tensor, nn
 
 from .._scenario import temporary_folder
-from .._models.files import BASE_FILE, MAX_HEADER_BYTES, TENSOR_FILE, ModelFiles, carries_base
+from .._models.files import BASE_FILE, CARD_JSON, MAX_HEADER_BYTES, TENSOR_FILE, ModelFiles, carries_base
 from ..model import Model, load_model
 from .refusals import ExportError
 
@@ -134,6 +134,18 @@ def is_released(tensor: Tensor) -> bool:
     return content(tensor) in _RELEASES
 
 
+def find_released(module: nn.Module) -> dict[str, Model]:
+    """Returns the models from which this process has loaded some of a module's parameters, by the hashes of their jobs."""
+    folders = {_RELEASES.get(content(tensor)) for tensor in module.parameters() if not nn.parameter.is_lazy(tensor)}
+    return {model.description["job_hash"]: model for model in map(load_model, filter(None, folders))}
+
+
+def list_stages(model: Model) -> set[str]:
+    """Returns the hashes of the jobs that a model's epsilon covers."""
+    stages = model._stored.parse(CARD_JSON).get("stages", {}).get("jobs", [])
+    return {model.description["job_hash"], *(stage["job_hash"] for stage in stages)}
+
+
 def carried_tensors(model: Model) -> dict[str, Tensor]:
     """Returns the frozen tensors that travelled with a model's job."""
     section = model.description.get("model") or {}
@@ -164,11 +176,10 @@ def find_stage(module: nn.Module, base: Any, may_be_origin: bool = False) -> Opt
     With ``may_be_origin``, the caller can use a model that is no whole base, by putting the module's tensors into the job.
     """
     if base is None:
-        released = {content(tensor) for tensor in module.parameters() if not nn.parameter.is_lazy(tensor)} & _RELEASES.keys()
-        models = {model.description["job_hash"]: model for model in map(load_model, {_RELEASES[each] for each in released})}
+        models = find_released(module)
         if may_be_origin and len(models) > 1:
             # A later stage also holds the layers that it has kept frozen.
-            latest = {job: model for job, model in models.items() if released <= set(map(content, whole_state(model).values()))}
+            latest = {job: model for job, model in models.items() if models.keys() <= list_stages(model)}
             models = latest or models
     elif hasattr(base, "save"):
         models = {"": load_model(base.save(temporary_folder()))}

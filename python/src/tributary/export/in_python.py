@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from . import check
 from .base import hash_frozen
@@ -20,7 +20,7 @@ from .trace import training
 MAX_REASON_LENGTH = 1000
 
 
-def describe(objective: Objective, loss: Score, refusal: ExportError) -> Network:
+def describe(objective: Objective, loss: Score, refusal: ExportError, has_noise: bool) -> Network:
     """Returns a network without steps. PyTorch's own errors show if it cannot train the module either."""
     module, records = objective.module, objective.made_up()
     check_module(module)
@@ -31,7 +31,9 @@ def describe(objective: Objective, loss: Score, refusal: ExportError) -> Network
         if not value.requires_grad or prediction.shape[:1] != (RECORDS,) or _broadcasts_by_mistake(objective, loss, prediction, records):
             raise refusal
     stored = module.state_dict()
-    buffers = {name: buffer for name, buffer in module.named_buffers() if name in stored and _can_average(buffer)}
+    # A counter grows by one in every step, and would use up the clip norm of an agency's update.
+    idle = _list_idle_counters(module) if has_noise else set()
+    buffers = {name: buffer for name, buffer in module.named_buffers() if name in stored and name not in idle and _can_average(buffer)}
     tensors = list_trained(module, set(stored), {})
     for name, buffer in buffers.items():
         # The mean of a counter is no integer, so an earlier job's file could not vouch for the rounded value.
@@ -44,6 +46,12 @@ def describe(objective: Objective, loss: Score, refusal: ExportError) -> Network
     # The prediction and the loss take the numbers after the inputs. No evaluation round uses the bounds.
     values = {"prediction": len(inputs), "value": len(inputs) + 1, "min": 0.0, "max": 1.0}
     return Network(inputs, [], tensors, loss=values, python=section)
+
+
+def _list_idle_counters(module: nn.Module) -> set[str]:
+    """Returns the batch counters that nothing reads. A normalisation needs its counter only if it has no momentum."""
+    norms = (name for name, part in module.named_modules() if getattr(part, "momentum", None) is not None)
+    return {f"{name}.num_batches_tracked".lstrip(".") for name in norms}
 
 
 def _can_average(buffer: Tensor) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import inspect
+from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -41,8 +42,14 @@ class Snapshot:
                 # An expanded tensor cannot be written to.
                 if value.is_contiguous() or not _are_equal(value, contents):
                     value.data.copy_(contents)
-            elif isinstance(value, list):
+            elif isinstance(value, (list, numpy.ndarray)):
                 value[:] = contents
+            elif isinstance(value, deque):
+                value.clear()
+                value.extend(contents)
+            elif isinstance(value, set):
+                value.clear()
+                value.update(contents)
             else:
                 value.update(contents)
                 for key in value.keys() - contents.keys():
@@ -55,9 +62,12 @@ class Snapshot:
             self._values[path] = self._originals.setdefault(id(value), (value, value.detach().clone()))[1]
         elif isinstance(value, (int, float, str, numpy.generic, numpy.ndarray)):
             self._values[path] = repr(value)
+            if isinstance(value, numpy.ndarray) and value.flags.writeable:
+                # A view with one more dimension lets an array without dimensions be restored like the others.
+                self._originals.setdefault(id(value), (value[None], value.copy()))
         elif depth == 0 or (depth < MAX_DEPTH and not isinstance(value, (nn.Module, type)) and not inspect.ismodule(value)):
             members = _members(value)
-            if type(members) in (dict, list):
+            if type(members) in (dict, list, deque, set):
                 self._originals.setdefault(id(members), (members, members.copy()))
             if members is value and len(members) > MAX_MEMBERS:
                 self._values[path] = len(members)
@@ -68,7 +78,7 @@ class Snapshot:
 
 def _members(value: Any) -> Any:
     """Returns a container itself, the variables that a function reads, or an object's attributes."""
-    if isinstance(value, (dict, list, tuple)):
+    if isinstance(value, (dict, list, tuple, deque, set)):
         return value
     if inspect.isfunction(value):
         # A variable of the enclosing function may not be assigned yet.
@@ -80,7 +90,9 @@ def _members(value: Any) -> Any:
 
 def _are_equal(left: Any, right: Any) -> bool:
     if isinstance(left, Tensor) and isinstance(right, Tensor):
-        return bool(torch.equal(left, right) or torch.equal(left.nan_to_num(), right.nan_to_num()))
+        if torch.equal(left, right):
+            return True
+        return bool(torch.equal(left.isnan(), right.isnan()) and torch.equal(left.nan_to_num(), right.nan_to_num()))
     return type(left) is type(right) and bool(left == right)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -24,7 +24,10 @@ from .base import (
     STAGE_PREFIX,
     Base,
     content,
+    find_released,
+    hash_frozen,
     is_released,
+    list_stages,
     whole_state,
     with_zero_padding,
 )
@@ -50,10 +53,12 @@ class Origin:
     #: The tensors of the earlier job's model, and its files by their paths beside the tensor file.
     tensors: dict[str, Tensor] = field(default_factory=dict)
     files: dict[str, bytes] = field(default_factory=dict)
+    #: The hashes of that job and of its earlier stages.
+    stages: Set[str] = frozenset()
 
     @classmethod
-    def read(cls, origin: Any) -> Origin | None:
-        """Reads the argument ``origin``."""
+    def read(cls, origin: Any, module: nn.Module) -> Origin | None:
+        """Reads the argument ``origin`` for this module."""
         if origin in (None, "untrained", "public"):
             return cls(origin) if origin else None
         origin = origin.model if isinstance(origin, Run) else origin
@@ -63,10 +68,14 @@ class Origin:
         job = model.description["job_hash"]
         files = {f"{STAGE_PREFIX}{job[:12]}/{name}": each for name, each in model._stored._by_standard_name().items()}
         section, tensors = model.description["model"], whole_state(model)
-        if "steps" in section and "base" in section and not carries_base(section):
-            # Such a model's file holds only the changes from its base, so a simulation needs the real weights beside it.
+        frozen_hash = section.get("python", {}).get("frozen_sha256")
+        has_same_frozen = frozen_hash is not None and frozen_hash == hash_frozen(module, tensors)
+        if has_same_frozen:
+            tensors = {**dict(module.named_parameters()), **tensors}
+        if has_same_frozen or ("steps" in section and "base" in section and not carries_base(section)):
+            # Such a model's file holds only what its job has changed, so a simulation needs the real weights beside it.
             files[f"{STAGE_PREFIX}{job[:12]}/{TENSOR_FILE}"] = _encode({f"whole {name}": each for name, each in tensors.items()})
-        return cls({"job": job}, with_zero_padding(section, tensors), files)
+        return cls({"job": job}, with_zero_padding(section, tensors), files, list_stages(model))
 
     def as_base(self, module: nn.Module) -> Base:
         """Returns the module's stored buffers as a base, so that they travel under their names and are loaded back."""
@@ -111,8 +120,10 @@ def with_tensor_file(network: Network, module: nn.Module, origin: Origin | None)
                 frozen[name] = torch.tensor(step["values"], dtype=torch.float32).reshape(step["shape"])
                 steps[step_number] = {"op": "parameter", "weight": name}
         network = replace(network, steps=steps, base=None)
-    trained = origin.select(trained, frozen) if origin else trained
-    if trained or frozen:
+    # The frozen layers of a module that trains in Python never travel, but their origin still counts as a stage.
+    inherited = _find_inherited(module, origin) if network.python else {}
+    trained = origin.select(trained, {**frozen, **inherited}) if origin else trained
+    if trained or frozen or inherited:
         encoded = _encode({**trained, **frozen})
         digest = hashlib.sha256(encoded).hexdigest()
         name = f"tensors-{digest[:12]}.safetensors"
@@ -124,6 +135,15 @@ def with_tensor_file(network: Network, module: nn.Module, origin: Origin | None)
             network = replace(network, base={"name": TENSOR_FILE, "file": file, "frozen": entries})
     _check_size(network)
     return network
+
+
+def _find_inherited(module: nn.Module, origin: Origin | None) -> dict[str, Tensor]:
+    """Returns the frozen parameters that are the origin's, and refuses parameters of a job that the origin does not list."""
+    origin = origin or Origin("untrained")
+    for job in find_released(module).keys() - origin.stages:
+        raise ExportError(f"job {job[:12]} has trained some of the module's weights: give that job's model as `origin`")
+    earlier = set(map(content, origin.tensors.values()))
+    return {name: each for name, each in module.named_parameters() if earlier and not each.requires_grad and content(each) in earlier}
 
 
 def with_constants(section: Mapping[str, Any], state: dict[str, Tensor]) -> dict[str, Any]:

@@ -123,7 +123,7 @@ pub struct WorkSummary {
     pub statistics: bool,
     /// Local epochs per round, or 0 for one gradient step per round.
     pub local_epochs: u32,
-    /// The number of local steps per round that the job states instead of `local_epochs`.
+    /// The number of local steps per round if the job states them. `local_epochs` counts the passes that they begin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stated_steps: Option<u32>,
     /// With SCAFFOLD, the number of local steps per round. SCAFFOLD uses this instead of `local_epochs`.
@@ -367,7 +367,7 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
             .map(|total| format!("privacy of the model with all its stages: {total}")),
         training_rounds: spec.training.rounds - plan.schedule.training_rounds_in(plan.first_round),
         statistics: plan.schedule.statistics && plan.first_round == 0,
-        local_epochs: spec.training.local.map_or(0, |local| local.epochs),
+        local_epochs: spec.training.local.map_or(0, |local| local.passes_over(declared_records)),
         stated_steps: spec.training.local.and_then(|local| local.steps),
         local_steps: plan.main().local_steps,
         gate: description::describe_gate(spec),

@@ -107,7 +107,7 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
         ),
         (0, None) => format!("{rounds}, one step of training in each"),
         (n, None) => match work.stated_steps {
-            Some(k) => format!("{rounds}, with {k} steps in each"),
+            Some(k) => format!("{rounds}, with {k} steps in each, or at most {n} passes over the declared records"),
             None => format!("{rounds}, with {n} passes over the records in each"),
         },
     });

@@ -90,7 +90,8 @@ pub fn findings(
             entry.and_then(|entry| entry.refusal_of_periods(&spec.periods)).map(Finding::certain),
         );
         if let Some(limits) = &limits {
-            let violations = limits.violations(spec, plan, epsilon).into_iter();
+            let records = entry.map_or(0, |entry| entry.report.declared_records);
+            let violations = limits.violations(spec, plan, epsilon, records).into_iter();
             let is_too_small = limits.min_survivors > plan.thresholds.n;
             agency_findings.extend(violations.map(|one| Finding {
                 needs_more_agencies: is_too_small && one.key == "min_survivors",

@@ -15,6 +15,8 @@ const MAX_BYTES: u64 = 1 << 30;
 
 /// The room for each tensor's entry in the file's header, in bytes.
 const MAX_ENTRY_BYTES: u64 = 2048;
+/// The size of a file without tensors, which only names the origin of a module's frozen layers.
+const EMPTY_BYTES: u64 = 16;
 
 /// A safetensors file with a module's tensors, which every party of the job receives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -131,7 +133,7 @@ impl Graph {
         });
         let problem =
             format!("has {bytes} bytes, more than its tensors need: export the module again");
-        require(bytes <= room.fold(0, u64::saturating_add), FIELD, problem)
+        require(bytes <= room.fold(EMPTY_BYTES, u64::saturating_add), FIELD, problem)
     }
 }
 

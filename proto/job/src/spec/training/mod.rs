@@ -348,11 +348,14 @@ impl LocalSpec {
 }
 
 impl LocalSpec {
-    /// Returns the passes that a round begins over this many records. Policies limit those of the largest agency.
+    /// Returns the passes that a round begins over this many records. A policy limits those over its own declared records.
     #[must_use]
     pub fn passes_over(&self, records: u64) -> u32 {
-        let batches = records.div_ceil(self.batch_size.max(1).into()).max(1);
-        self.steps.map_or(self.epochs, |steps| u64::from(steps).div_ceil(batches) as u32)
+        match (self.steps, records.div_ceil(self.batch_size.max(1).into())) {
+            (None, _) => self.epochs,
+            (Some(_), 0) => 0,
+            (Some(steps), batches) => u64::from(steps).div_ceil(batches) as u32,
+        }
     }
 
     /// Learning rate at the agency in a 0-based training round.

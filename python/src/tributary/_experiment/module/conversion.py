@@ -46,10 +46,12 @@ def export_module(module: nn.Module, example: Mapping[str, Tensor], options: Map
     return _keep(objective, loss, network, {name: metrics[name][0] for name in metrics if name not in exported}, options)
 
 
-def describe_module(module: nn.Module, example: Mapping[str, Tensor], options: Mapping[str, Any], refusal: ExportError) -> LocalModule:
+def describe_module(
+    module: nn.Module, example: Mapping[str, Tensor], options: Mapping[str, Any], refusal: ExportError, origin: Any, has_noise: bool
+) -> LocalModule:
     """As ``export_module``, for a module whose export has failed with ``refusal``."""
     objective, loss = _bind(module, example, options)
-    network = with_tensor_file(describe(objective, loss, refusal), module, Origin.read(options["origin"]))
+    network = with_tensor_file(describe(objective, loss, refusal, has_noise), module, Origin.read(origin, module))
     return _keep(objective, loss, network, {name: as_one_number(metric[0]) for name, metric in options["metrics"].items()}, options)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import warnings
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -76,6 +77,19 @@ def run(
 
 def compare_with_batch(objective: Objective, loss: Score) -> Batches:
     """Compares a training batch with its records alone, and refuses a loss that does more than pool their sums."""
+    # A layer that starts at zero gives all records the same output, which hides a coupling until it has been trained.
+    zeros = [each.data for each in objective.module.parameters() if each.requires_grad and each.dim() > 1 and not each.any()]
+    generator = torch.Generator().manual_seed(1)
+    try:
+        for weights in zeros:
+            weights.copy_(torch.randn(weights.shape, generator=generator) / math.sqrt(math.prod(weights.shape[1:]) or 1))
+        return _compare(objective, loss)
+    finally:
+        for weights in zeros:
+            weights.zero_()
+
+
+def _compare(objective: Objective, loss: Score) -> Batches:
     records = objective.made_up()
     singles = [[value[row : row + 1] for value in records] for row in range(RECORDS)]
 
