@@ -241,7 +241,7 @@ fn conversations_are_drafted_checked_and_tuned() {
         "cut to fit 32 tokens",
         "a role other than",
         "passes over the data",
-        "learn little or nothing",
+        "records are worth about 0 without it",
     ] {
         assert!(plan.contains(words), "{words}: {plan}");
     }

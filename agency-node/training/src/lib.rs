@@ -16,7 +16,6 @@ mod error;
 mod explainable;
 pub mod generation;
 pub mod local;
-pub mod module;
 pub mod numerics;
 pub mod positions;
 pub mod remote;

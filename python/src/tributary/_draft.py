@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
@@ -216,7 +217,12 @@ class Draft:
         for seed in self._seeds[1:] if builds_module(model) else ():
             programs.append(Program.take(model, first.targets, dict(self._arguments), seed, is_simulated=True))
             files.append(programs[-1].write(columns, folder / f"seed-{seed}" / "network.toml", is_ordered=is_ordered, simulation=repeated))
+        for file in files[1:]:
+            # A trainer looks for a network's frozen tensors beside the job.
+            for tensors in file.parent.glob("tensors-*.safetensors"):
+                shutil.copy(tensors, folder)
         self.modules = [program.local for program in programs if program.local]
+        _check_starts(self.modules, simulation)
         self.networks = {str(seed): file.absolute() for seed, file in zip(self._seeds, files) if len(files) > 1}
         return files[0]
 
@@ -278,3 +284,12 @@ def _weights(given: Given, class_weight: Mapping[Any, float] | str | None) -> di
     if class_weight != "balanced" or given.labels is None:
         raise ValueError('class_weight must be a dictionary of weights by label or, for a table in memory, "balanced"')
     return {_training.CLASS_WEIGHTS: _training.balanced_weights(given.labels.values)}
+
+
+def _check_starts(modules: Sequence[LocalModule], simulation: Simulation) -> None:
+    """Refuses the modules of several seeds if Python could not tell from a job which of them to use."""
+    firsts = {module.start: module for module in reversed(modules)}
+    for module in modules:
+        is_used = module.training_reason or module.scores or simulation.has_own_training
+        if is_used and not module.has_buffers_of(firsts[module.start]):
+            raise ValueError("the seeds' modules differ only in their buffers: give a layer random starting values, or call fit for each seed")

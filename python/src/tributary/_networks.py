@@ -31,7 +31,7 @@ from ._arrays import ArrayColumn, has_other_scale
 from ._experiment.seeding import seeded
 from ._messages import warn
 from ._models import tables
-from ._models.files import BASE_FILE, FILL_VALUES_FILE, TENSOR_FILE
+from ._models.files import BASE_FILE, CARD_JSON, FILL_VALUES_FILE, TENSOR_FILE
 from ._progress import Display
 from ._scenario import temporary_folder
 from ._toml import _value
@@ -58,7 +58,7 @@ UNKNOWN_TYPE = "float"
 #: The seed of a run that states none.
 DEFAULT_SEED = 1
 
-Converted = TypeVar("Converted")
+Converted = TypeVar("Converted", Network, "LocalModule")
 
 
 @dataclass
@@ -103,6 +103,11 @@ class Program:
         names_job = self.origin not in (None, "untrained", "public")
         if earlier := find_stage(self.module, self.origin if names_job else self.base, is_simulated):
             model = load_model(earlier)
+            if is_simulated and not model._stored.parse(CARD_JSON):
+                raise ExportError(
+                    f"the module has the weights of a model without its {CARD_JSON}, which states the privacy cost: export that model "
+                    "again. An agency's own model from a run with local tensors has no card, and cannot be continued"
+                )
             section = model.description["model"]
             self._stage_refusal = section.get("python", {}).get("reason")
             if names_job:
@@ -216,7 +221,7 @@ class Program:
             return load(_copied(self.module), model, base)
 
     def _with_companions(self, file: Path, folder: Path) -> Path:
-        """Returns a copy of an agency's model beside the frozen tensors of its run."""
+        """Returns a copy of an agency's model beside the frozen tensors of its run. The run's card does not hold for that model."""
         target = temporary_folder()
         for source in filter(Path.is_file, (file, folder / TENSOR_FILE)):
             shutil.copy(source, target)
@@ -408,8 +413,9 @@ def _convert_with_classes(
         if value < 0 or columns[name].shape:
             raise ExportError(f"{problem}: {remedy}")
         # A card's upper bound of a number need not occur in any record.
-        warn([f"{problem}. Such records teach it nothing, and falsify its test loss: {remedy}"])
-    return converted
+        warn([f"{problem}. Such records teach it nothing, and falsify the loss of an evaluation round: {remedy}"])
+    # The network gives such a record a loss of 0, whereas the module leaves it out of a simulation's test loss.
+    return converted if isinstance(converted, Network) or not impossible else replace(converted, scores=True)
 
 
 def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any]) -> dict[str, ArrayColumn]:

@@ -46,7 +46,7 @@ class Simulation:
         """Returns the module with the work that it does in these runs."""
         device = str(self.options.get("device") or os.environ.get("TRIBUTARY_DEVICE") or "auto")
         device = "cuda" if device == "cuda" or (device == "auto" and was_on_gpu) else "cpu"
-        local = replace(local, datasets=self.datasets, device=device, scores=bool(local.metrics))
+        local = replace(local, datasets=self.datasets, device=device, scores=bool(local.metrics) or (local.scores and self._can_run(local, columns)))
         if local.network.python:
             return replace(local, training_reason="it cannot be exported", scores=True)
         is_ignored = (columns[name].min <= label <= columns[name].max for name, label in local.network.ignored_labels.items())

@@ -9,6 +9,7 @@ import unittest
 
 import numpy
 import peft
+import safetensors.torch
 import torch
 import transformers
 import tributary
@@ -253,17 +254,35 @@ class Continuing(unittest.TestCase):
                 plain.assert_same(module, plain.fedavg(start, agencies, functional.cross_entropy, 5, 0.1, 2))
 
     def test_the_third_stages_epsilon_covers_all_three(self):
-        module, totals = network(), []
+        module, epsilons = network(), []
         for _ in range(3):
             fitted = fit(*blobs(600), model=module, algorithm="fedsgd", epsilon=1, rounds=2)
             module = fitted.module
-            totals.append(fitted.run.summary.get("model_privacy"))
-        self.assertIn("3 stages", str(totals[2]) + fitted.card)
+            epsilons.append(fitted.run.summary["epsilon"])
+        self.assertEqual(earlier_epsilons(fitted), epsilons[:2])
+        self.assertAlmostEqual(statement(fitted)["model"]["epsilon"], sum(epsilons))
 
     def test_an_exported_stage_counts_before_one_in_python(self):
         first = fit(unequal_agencies(), test=blobs(50), model=network(), **AGENCY_PRIVACY)
         second = fit(unequal_agencies(), test=blobs(50), model=first.module, loss=centred, **AGENCY_PRIVACY)
         self.assertEqual(earlier_epsilons(second), [statement(first)["claims"]["epsilon"]])
+
+    def test_naming_the_public_base_again_keeps_the_earlier_stage(self):
+        module, private = network(), {"algorithm": "fedsgd", "epsilon": 1, "rounds": 2}
+        module[0].requires_grad_(False)
+        base = f"{self.enterContext(tempfile.TemporaryDirectory())}/model.safetensors"
+        safetensors.torch.save_model(module, base)
+        first = fit(*blobs(600), model=module, base=base, **private)
+        second = fit(*blobs(600), model=first.module, base=base, **private)
+        self.assertEqual(earlier_epsilons(second), [first.run.summary["epsilon"]])
+
+    def test_an_agencys_own_module_cannot_borrow_the_runs_epsilon(self):
+        class LocalNorm:
+            local_tensors = ("1",)
+
+        own = fit(unequal_agencies(), test=blobs(50), model=normalised(), strategy=LocalNorm(), **AGENCY_PRIVACY).modules["a001"]
+        with self.assertRaisesRegex(tributary.ExportError, "cannot be continued"):
+            fit(unequal_agencies(), test=blobs(50), model=own, **AGENCY_PRIVACY)
 
     def test_frozen_layers_bring_their_stage(self):
         def stage(module, **options):

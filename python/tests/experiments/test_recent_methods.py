@@ -23,7 +23,7 @@ EXAMPLES = Path(__file__).resolve().parents[3] / "examples/recent-methods"
 
 def run_example(name):
     """Runs a script with one seed and few rounds, and returns its variables."""
-    reduced = lambda whole=tributary.sweep, **arguments: whole(**{**arguments, "seeds": 1, "rounds": 3, "progress": False})  # noqa: E731
+    reduced = lambda whole=tributary.sweep, **arguments: whole(**{**arguments, "seeds": 1, "rounds": 3, "progress": False})
     with mock.patch.object(tributary, "sweep", reduced), contextlib.redirect_stdout(io.StringIO()):
         return runpy.run_path(str(EXAMPLES / f"{name}.py"))
 

@@ -46,6 +46,33 @@ class Starts(unittest.TestCase):
             plain.assert_same(fit(train, test=test, model=network, seed=seed, **TRAINING).module, expected)
         self.assertGreater(results.table["loss_high"][0], results.table["loss"][0] + 0.01)
 
+    def test_each_seed_has_its_own_frozen_layers(self):
+        def with_frozen_layer():
+            module = network()
+            module[0].requires_grad_(False)
+            return module
+
+        arguments = {"test": blobs(100, 9), "model": with_frozen_layer, **TRAINING}
+        results = sweep(table=hospitals(40, 0), seeds=[1, 2], **arguments)
+        self.assertAlmostEqual(results.runs["loss"][1], fit(hospitals(40, 0), seed=2, **arguments).run.summary["test_log_loss"], places=5)
+
+    def test_seeds_that_differ_only_in_buffers_are_refused_in_python(self):
+        class RandomFeatures(nn.Linear):
+            def __init__(self):
+                super().__init__(6, 4, bias=False)
+                self.register_buffer("features", torch.randn(6, 6))
+                nn.init.zeros_(self.weight)
+
+            def forward(self, x):
+                return super().forward(x @ self.features)
+
+        with self.assertRaisesRegex(ValueError, "differ only in their buffers"):
+            sweep(table=hospitals(40, 0), model=RandomFeatures, loss=nn.CrossEntropyLoss(reduction="sum"), seeds=2, **TRAINING)
+
+    def test_accents_do_not_cost_an_agency_letters_of_its_name(self):
+        fitted = fit({"Zürich 1": blobs(30), "Åbo": blobs(30, 1), "Kraków": blobs(30, 2)}, model=network, **TRAINING)
+        self.assertEqual(sorted(fitted.run.agency_scores["agency"]), ["abo", "krakow", "zurich-1"])
+
     def test_seeds_that_share_their_start_get_no_interval(self):
         module = network()
         for model in (module, lambda: module):

@@ -40,6 +40,9 @@ pub struct TuningPlan {
     simulated_time: Option<String>,
     /// The L2 norm of a round's noise divided by that of the largest possible average gradient; absent in mode `none`.
     pub noise_to_signal: Option<f64>,
+    /// The records that would tune a language model as well without noise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub worth_without_noise: Option<f64>,
     #[serde(skip)]
     noise_warning: Option<String>,
 }
@@ -86,6 +89,7 @@ impl TuningPlan {
             ),
             simulated_time: simulated_time.map(|time| format!("{time} of processor time")),
             noise_to_signal: plan.noise_to_signal(spec),
+            worth_without_noise: plan.worth_without_noise(spec),
             noise_warning: plan.learning_warning(spec),
         })
     }
@@ -136,6 +140,10 @@ impl TuningPlan {
             (
                 "noise / largest gradient",
                 self.noise_to_signal.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
+            ),
+            (
+                "worth without noise",
+                self.worth_without_noise.map(|worth| format!("about {worth:.0} records")).unwrap_or_default(),
             ),
         ]);
         section.warn(self.warnings())

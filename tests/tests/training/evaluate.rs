@@ -215,19 +215,15 @@ fn researcher_and_steward_are_warned_of_a_job_that_cannot_learn() {
     let federation = federation(true, "So.");
     let submitted = submit(federation.root(), "--base base --epsilon 0.05");
     assert!(
-        submitted.stderr.contains("warning: this job will learn little or nothing"),
+        submitted.stderr.contains("records are worth about 0 without it"),
         "{}",
         submitted.stderr
     );
     let node = &federation.nodes[0];
     let page = node.call(&["requests", "show", &node.wait_for_request()]).ok();
-    assert!(page.contains("learn little or nothing"), "{page}");
+    assert!(page.contains("are worth about 0 without it"), "{page}");
     let ample = submit(federation.root(), "--base base --epsilon 8");
-    assert!(
-        ample.code == Some(0) && !ample.stderr.contains("little or nothing"),
-        "{}",
-        ample.stderr
-    );
+    assert!(ample.code == Some(0) && !ample.stderr.contains("about 0 without"), "{}", ample.stderr);
 }
 
 #[test]

@@ -9,11 +9,10 @@ use tributary_dp::sum::BoundedSum;
 use tributary_job::{Centre, ModelState, OperationPlan};
 use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::local::Source;
-use tributary_training::module::{BatchGradient, ModuleTraining};
 use tributary_training::positions::Positions;
-use tributary_training::{
-    Batch, ClippedSum, MICROBATCH, Rows, SelectedUnits, Trainer, TrainerError,
-};
+use tributary_training::trainer::TrainerError;
+use tributary_training::trainer::module::{BatchSum, ModuleTraining};
+use tributary_training::{Batch, ClippedSum, MICROBATCH, Rows, SelectedUnits, Trainer};
 
 use super::{ContributionError, LocalSum};
 
@@ -136,18 +135,13 @@ fn sum_batch(
         return Err(TrainerError::Unsupported { trainer: "python", what }.into());
     }
     let rows = Vec::from_iter(chunks.iter().flat_map(|chunk| &chunk.rows).copied());
-    let model = (&state.parameters[..], &state.normalisation);
-    let BatchGradient { values, skipped } =
-        module.gradient(model, Source { dataset, rows: &rows })?;
-    let (clip_norm, used) = (operation.clip_norm_at(state), rows.len().saturating_sub(skipped));
-    let norm = values.iter().map(|value| f64::from(*value).powi(2)).sum::<f64>().sqrt();
-    let factor = used as f64 * (clip_norm / norm).min(1.0);
-    let clipped = if norm > clip_norm { used } else { 0 };
+    let (model, clip_norm) = (&state.parameters[..], operation.clip_norm_at(state));
+    let batch = module.gradient((model, &state.normalisation), Source { dataset, rows: &rows })?;
+    let BatchSum { values, used, clipped } = batch.to_sum(rows.len(), clip_norm);
     let (unclipped, units) =
         if operation.counts_only_clipped { (0, clipped) } else { (used - clipped, used) };
-    let sum = values.iter().map(|value| f64::from(*value) * factor).collect();
-    let sum = BoundedSum::trust_gradients(sum, clip_norm, unclipped, units);
-    Ok(LocalSum { non_finite: skipped, ..sum.into() })
+    let sum = BoundedSum::trust_gradients(values, clip_norm, unclipped, units);
+    Ok(LocalSum { non_finite: batch.skipped, ..sum.into() })
 }
 
 fn add_to(total: &mut Option<Vec<f64>>, terms: Vec<f64>) {

@@ -14,13 +14,14 @@ use tributary_job::Normalisation;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
 
 use crate::batch::{Batch, MICROBATCH, Rows};
-use crate::module::{Descent, ModuleTraining};
+use crate::trainer::module::{Descent, ModuleTraining};
 use crate::trainer::{Trainer, TrainerError};
 use order::BatchOrder;
 use steps::{ShuffledBatches, gather};
 
 pub use crate::selected_units::Source;
-pub use skipping::{Trained, train_skipping};
+pub use crate::trainer::descent::{Optimiser, Trained};
+pub use skipping::train_skipping;
 
 /// Maximum number of rows whose features are copied into the trainer's input buffer at once.
 const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
@@ -54,23 +55,6 @@ impl LocalTraining {
         let LocalSpec { epochs, steps, batch_size, proximal, .. } = *local;
         Self { epochs, steps, batch_size: batch_size as usize, optimiser, seed, proximal }
     }
-}
-
-/// An update rule.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Optimiser {
-    /// Heavy-ball SGD: `m = momentum m + g`, `p -= learning_rate m`.
-    Sgd {
-        /// Learning rate.
-        learning_rate: f32,
-        /// Momentum in `[0, 1)`.
-        momentum: f32,
-    },
-    /// Adam (Kingma and Ba 2015, Algorithm 1) with betas 0.9 and 0.999, epsilon 1e-8.
-    Adam {
-        /// Learning rate.
-        learning_rate: f32,
-    },
 }
 
 /// Trains on the records of all sources, starting from the parameters `initial`, and returns the trained parameters.
@@ -140,7 +124,11 @@ fn train_module(
     let mut positions = Vec::from_iter(0..count as u32);
     let mut order = BatchOrder::new(&mut positions, settings);
     let batches = std::iter::from_fn(|| order.next_batch().map(<[u32]>::to_vec)).collect();
-    module.descend(initial, &Descent { sources, normalisation, batches, settings, shift })
+    let LocalTraining { optimiser, proximal, seed, .. } = *settings;
+    module.descend(
+        initial,
+        &Descent { sources, normalisation, batches, optimiser, proximal, seed, shift },
+    )
 }
 
 /// Overwrites two buffers with the inputs and the labels of some records.

@@ -6,21 +6,12 @@
 use tributary_job::Normalisation;
 
 use super::steps::gather;
-use super::{LocalTraining, Source, rows_in_memory, train_module, train_shifted};
+use super::{LocalTraining, Source, Trained, rows_in_memory, train_module, train_shifted};
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Trainer, TrainerError};
 
 /// The number of evenly spaced rows that decide whether most records lack a finite gradient.
 const SAMPLED_ROWS: usize = 32;
-
-/// The result of [`train_skipping`].
-#[derive(Debug, Clone, PartialEq)]
-pub struct Trained {
-    /// The trained parameters.
-    pub parameters: Vec<f32>,
-    /// The number of records that were left out.
-    pub skipped: usize,
-}
 
 /// As [`train`](super::train) with SCAFFOLD's `shift`, which may be empty, and without
 /// the records whose gradient at `initial` is not finite.

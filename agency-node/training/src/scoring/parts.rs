@@ -115,8 +115,14 @@ impl Scores {
         parts: &[Vec<u32>],
     ) -> Result<Self, TrainerError> {
         if let Some(module) = trainer.module_scoring() {
-            let (whole, parts) = module.score((parameters, norm), test, parts)?;
-            return Ok(Self { whole, parts, ..Self::default() });
+            let scores = module.score((parameters, norm), test, parts)?;
+            let whole = Evaluation::from_module(test.rows.len(), &scores);
+            let parts = parts.iter().zip(scores.part_losses).map(|(part, log_loss)| Evaluation {
+                records: part.len(),
+                log_loss,
+                ..Evaluation::default()
+            });
+            return Ok(Self { whole, parts: parts.collect(), ..Self::default() });
         }
         let Source { dataset, rows } = test;
         if data.class_count().is_some() || data.label.has_targets() {

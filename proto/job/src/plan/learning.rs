@@ -7,8 +7,8 @@ use crate::spec::{JobSpec, concentrated_mu};
 /// `records / noise`, where `noise` is what remains in the whole job's mean gradient (`docs/reference/training/recipe.md`).
 const EQUIVALENT_SHARE: f64 = 0.13;
 
-/// The records of all agencies to which [`EQUIVALENT_SHARE`] applies. It was measured on 10,000, and declared counts are rounded.
-const MEASURED_RECORDS: std::ops::RangeInclusive<f64> = 5_000.0..=20_000.0;
+/// [`EQUIVALENT_SHARE`] was measured on jobs that are worth up to half as many records. A larger job gets no warning from it.
+const MAX_MEASURED_WORTH: f64 = 3000.0;
 
 /// A larger epsilon protects so little that it is never suggested.
 const MAX_SUGGESTED_EPSILON: f64 = 20.0;
@@ -37,17 +37,30 @@ impl Plan {
         )
     }
 
+    /// Estimates how many records would tune a language model as well without noise; `None` unless the job tunes one with noise.
+    #[must_use]
+    pub fn worth_without_noise(&self, spec: &JobSpec) -> Option<f64> {
+        self.noise_to_signal(spec).filter(|_| spec.model.tunes_language_model())?;
+        let noise = self.main.noise_in_units(self.thresholds.n.into()) / spec.privacy.clip_norm;
+        let worth =
+            EQUIVALENT_SHARE * self.batch * f64::from(self.schedule.training).sqrt() / noise;
+        Some(worth.min(self.batch / self.main.sampling_rate()))
+    }
+
     /// Returns a warning if the noise is too large for the job to learn, or to beat an agency that trains alone.
     #[must_use]
     pub fn learning_warning(&self, spec: &JobSpec) -> Option<String> {
-        self.noise_warning(spec)
-            .or_else(|| self.damping_warning(spec))
-            .or_else(|| self.comparison_with_one_agency(spec))
+        // Most of the noise in a language model's adapters barely changes its predictions, so its norm says little.
+        if spec.model.tunes_language_model() {
+            self.damping_warning(spec).or_else(|| self.comparison_with_one_agency(spec))
+        } else {
+            self.noise_warning(spec)
+        }
     }
 
     /// Returns a warning if a server rule's `tau` is far above the entries of a language model's mean gradient.
     fn damping_warning(&self, spec: &JobSpec) -> Option<String> {
-        self.noise_to_signal(spec).filter(|_| spec.model.tunes_language_model())?;
+        self.noise_to_signal(spec)?;
         let entry = self.main.noise_in_units(self.thresholds.n.into()) / self.batch;
         let tau = spec.training.server?.tau;
         (f64::from(tau) > 3.0 * entry).then(|| {
@@ -61,16 +74,11 @@ impl Plan {
 
     /// Returns a warning if a tuned language model will probably be worse than that of an agency of average size.
     fn comparison_with_one_agency(&self, spec: &JobSpec) -> Option<String> {
-        self.noise_to_signal(spec).filter(|_| spec.model.tunes_language_model())?;
+        let equivalent =
+            self.worth_without_noise(spec).filter(|worth| *worth <= MAX_MEASURED_WORTH)?;
         let agencies = f64::from(self.thresholds.n);
         let rounds = f64::from(self.schedule.training);
-        let noise = self.main.noise_in_units(self.thresholds.n.into()) / spec.privacy.clip_norm;
         let records = self.batch / self.main.sampling_rate() / (1.0 - self.main.holdout);
-        // A limit on weights can make a large corpus count as a small one.
-        if !MEASURED_RECORDS.contains(&records.round().max(self.main.max_records as f64)) {
-            return None;
-        }
-        let equivalent = EQUIVALENT_SHARE * self.batch * rounds.sqrt() / noise;
         let shortfall = records / agencies / equivalent;
         if !(shortfall.is_finite() && shortfall > 1.0) {
             return None;
@@ -87,8 +95,8 @@ impl Plan {
         let weighted = spec.training.max_agency_weight.map_or("", |_| "weighted ");
         // An aggregator's note has at most 256 characters.
         Some(format!(
-            "an agency of average size will probably do better alone: with this noise, {records:.0} {weighted}records are worth about \
-             {equivalent:.0} without it, and that agency has {:.0}. Matching it takes {:.0} such agencies{remedy}",
+            "with this noise, {records:.0} {weighted}records are worth about {equivalent:.0} without it, so an agency of average size, \
+             with {:.0}, will probably do better alone on its own texts. Matching it takes {:.0} such agencies{remedy}",
             records / agencies,
             (agencies * shortfall).ceil(),
         ))
@@ -127,7 +135,7 @@ mod tests {
     use crate::{JobSpec, Plan};
 
     #[test]
-    fn training_alone_is_advised_only_at_the_measured_sizes() {
+    fn training_alone_is_advised_only_up_to_the_measured_sizes() {
         let job = include_str!("../family/transformers/llama-8b.toml")
             .replace("rank = 8", "rank = 1")
             .replace(
@@ -138,7 +146,7 @@ mod tests {
             let (spec, plan) = planned(&job, records);
             plan.comparison_with_one_agency(&spec).is_some()
         };
-        assert_eq!([300, 3000, 30_000, 300_000].map(is_advised), [false, true, false, false]);
+        assert_eq!([300, 3000, 300_000].map(is_advised), [true, true, false]);
     }
 
     #[test]

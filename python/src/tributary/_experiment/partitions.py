@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 import re
+import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -221,8 +222,9 @@ def _join(parts: Sequence[Any]) -> Any:
 
 def _name_agencies(keys: Sequence[Any]) -> list[str]:
     """Returns a valid name for each partition: its key in lower case if that is possible for all, and otherwise its position."""
-    names = [re.sub(r"[^a-z0-9]+", "-", str(key).lower()).strip("-")[:MAX_NAME_LENGTH].strip("-") for key in keys]
-    if len(set(names)) == len(names) and all(name[:1].isalpha() and name != "test" for name in names):
+    plain = ("".join(each for each in unicodedata.normalize("NFKD", str(key)) if not unicodedata.combining(each)) for key in keys)
+    names = [re.sub(r"[\W_]+", "-", key.casefold()).strip("-")[:MAX_NAME_LENGTH].strip("-") for key in plain]
+    if len(set(names)) == len(names) and all(name.isascii() and name[:1].isalpha() and name != "test" for name in names):
         return names
     digits = max(3, len(str(len(keys))))
     return [f"a{number:0{digits}}" for number in range(1, len(keys) + 1)]

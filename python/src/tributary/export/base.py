@@ -186,7 +186,8 @@ def find_stage(module: nn.Module, base: Any, may_be_origin: bool = False) -> Opt
     elif Path(base).expanduser().exists() and b'"tributary.job_hash"' in _header(_path(base)):
         models = {"": load_model(_path(base))}
     else:
-        return None
+        # A module on a public base may have been trained since.
+        return find_stage(module, None, may_be_origin)
     sections = [] if may_be_origin else [model.description["model"] for model in models.values()]
     if base is None and any(map(carries_base, sections)):
         raise ExportError("the module has the weights of a model with frozen tensors: pass that model as `origin`")

@@ -31,7 +31,7 @@ from .steps import Value
 from .substitutes import FixedDraws
 from .trace import Program, training
 from .trials import coupling
-from .trials.averaging import check_metrics_are_means
+from .trials.averaging import MeanTrials
 from .trials.rehearsal import check_repeatable, rehearse
 
 #: A metric's function and its bounds.
@@ -63,7 +63,10 @@ def exported_with_loss(
     with unchanged(module):
         alone = [coupling.run(objective, loss, record) for record in each]
     batches = coupling.compare_with_batch(objective, loss)
-    check_metrics_are_means(objective, {name: metric[0] for name, metric in metrics.items()}, alone)
+    ignored = _ignored_classes(objective, each, alone)
+    means = MeanTrials(objective, alone, ignored.values())
+    means.check_metrics({name: metric[0] for name, metric in metrics.items()})
+    difference = batches.difference or (coupling.POOLED if means.has_masked_mean(loss) else None)
 
     to, scores = MaskedSteps([tuple(value.shape) for value in each[0]], []), [loss, *(metric[0] for metric in metrics.values())]
     # Nodes switch dropout off themselves, so the steps of training usually serve for evaluation too.
@@ -71,7 +74,6 @@ def exported_with_loss(
     with training(module, not are_separate):
         outputs = _add_module(to, objective, each[0], missing, base)
         results = [_add_score(to, objective, loss, outputs, alone[0].output, each[0], {})]
-        ignored = _ignored_classes(objective, each, alone)
         results += [_add_score(to, objective, score, outputs, alone[0].output, each[0], ignored) for score in scores[1:]]
     minimised = results[0]
     if are_separate:
@@ -97,7 +99,7 @@ def exported_with_loss(
     network = Network(list_inputs(objective), steps, tensors, microbatch=microbatch, base=base_section, loss=section)
     rehearse(objective, network, scores, records)
     ignored_labels = {name: ignored[at] for at, name in enumerate(objective.columns) if at in ignored}
-    return replace(network, difference=batches.difference, takes_batches=batches.are_accepted, ignored_labels=ignored_labels)
+    return replace(network, difference=difference, takes_batches=batches.are_accepted, ignored_labels=ignored_labels)
 
 
 class PooledLossWarning(UserWarning):

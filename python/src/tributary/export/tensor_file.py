@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Mapping, Set
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -54,7 +54,7 @@ class Origin:
     tensors: dict[str, Tensor] = field(default_factory=dict)
     files: dict[str, bytes] = field(default_factory=dict)
     #: The hashes of that job and of its earlier stages.
-    stages: Set[str] = frozenset()
+    stages: set[str] = field(default_factory=set)
 
     @classmethod
     def read(cls, origin: Any, module: nn.Module) -> Origin | None:

@@ -4,7 +4,9 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::vectors::are_finite;
 use tributary_job::{Normalisation, ParameterLayout};
 use tributary_training::local::{Optimiser, Source, Trained};
-use tributary_training::module::{BatchGradient, Descent, ModuleScoring, ModuleTraining};
+use tributary_training::trainer::module::{
+    BatchGradient, Descent, ModuleScores, ModuleScoring, ModuleTraining,
+};
 use tributary_training::trainer::{NetworkValues, TokenLosses};
 use tributary_training::{Batch, ClippedSum, Evaluation, Rows, Trainer, TrainerError, evaluate};
 
@@ -57,8 +59,8 @@ impl ModuleTrainer {
 
 impl ModuleTraining for ModuleTrainer {
     fn descend(&mut self, initial: &[f32], descent: &Descent<'_>) -> Result<Trained, TrainerError> {
-        let Descent { sources, normalisation, batches, settings, shift } = descent;
-        let (is_adam, learning_rate, momentum) = match settings.optimiser {
+        let Descent { sources, normalisation, batches, optimiser, proximal, seed, shift } = descent;
+        let (is_adam, learning_rate, momentum) = match *optimiser {
             Optimiser::Sgd { learning_rate, momentum } => (false, learning_rate, momentum),
             Optimiser::Adam { learning_rate } => (true, learning_rate, 0.0),
         };
@@ -69,8 +71,8 @@ impl ModuleTraining for ModuleTrainer {
             is_adam,
             learning_rate,
             momentum,
-            proximal: settings.proximal,
-            seed: settings.seed,
+            proximal: *proximal,
+            seed: *seed,
         };
         let sizes = batches.iter().map(|batch| batch.len() as u32);
         let order = Vec::from_iter(sizes.chain(batches.iter().flatten().copied()));
@@ -102,7 +104,7 @@ impl ModuleScoring for ModuleTrainer {
         (parameters, normalisation): (&[f32], &Normalisation),
         test: Source<'_>,
         parts: &[Vec<u32>],
-    ) -> Result<(Evaluation, Vec<Evaluation>), TrainerError> {
+    ) -> Result<ModuleScores, TrainerError> {
         let Records { counts, numbers } = Records::new(&[test], normalisation);
         let call =
             Call::Score { records: counts, part_sizes: parts.iter().map(Vec::len).collect() };
@@ -110,11 +112,6 @@ impl ModuleScoring for ModuleTrainer {
         let arrays = [parameters, &numbers, bytemuck::cast_slice(&positions)];
         let (answer, scores) = self.call(&call, &arrays, 1 + self.metric_count + parts.len())?;
         let (whole, part_losses) = scores.split_at(1 + self.metric_count);
-        let with_loss = |records: usize, loss: f32| Evaluation {
-            records,
-            log_loss: (!loss.is_nan()).then_some(loss.into()),
-            ..Evaluation::default()
-        };
         // The network's own metrics come first. They are means over records, which skip missing and ignored targets.
         let (mut own_metrics, first) = (Evaluation::default().own_metrics, self.own_metric_count());
         if let Some(network) = self.network.as_mut().filter(|_| first > 0) {
@@ -125,13 +122,13 @@ impl ModuleScoring for ModuleTrainer {
         for (metric, value) in own_metrics.iter_mut().skip(first).zip(&whole[1..]) {
             *metric = Some(f64::from(*value));
         }
-        let whole = Evaluation {
-            own_metrics,
+        let to_loss = |loss: &f32| (!loss.is_nan()).then_some(f64::from(*loss));
+        Ok(ModuleScores {
+            loss: to_loss(&whole[0]),
+            metrics: own_metrics,
             failed_predictions: answer.skipped,
-            ..with_loss(test.rows.len(), whole[0])
-        };
-        let parts = parts.iter().zip(part_losses).map(|(part, loss)| with_loss(part.len(), *loss));
-        Ok((whole, parts.collect()))
+            part_losses: part_losses.iter().map(to_loss).collect(),
+        })
     }
 }
 

@@ -16,6 +16,7 @@ use crate::scoring::network::AppliedNetwork;
 use crate::scoring::numeric_targets::{self, RegressionErrors};
 use crate::scoring::tasks;
 use crate::selected_units::Source;
+use crate::trainer::module::ModuleScores;
 use crate::trainer::{EventLosses, TokenLosses, Trainer, TrainerError};
 use tributary_data::PADDING;
 use tributary_data::dataset::Dataset;
@@ -45,6 +46,18 @@ pub struct Evaluation {
 }
 
 impl Evaluation {
+    /// Returns a module's scores of a whole test set with this many records.
+    pub(super) fn from_module(records: usize, scores: &ModuleScores) -> Self {
+        let ModuleScores { loss, metrics, failed_predictions, .. } = *scores;
+        Self {
+            records,
+            log_loss: loss,
+            own_metrics: metrics,
+            failed_predictions,
+            ..Self::default()
+        }
+    }
+
     /// Returns the metric by which models of these data are compared, if it is defined.
     pub fn primary_metric(&self, data: &DataSpec) -> Option<f64> {
         let value = match data.label.values {
@@ -202,7 +215,8 @@ pub fn evaluate_in_parts(
     (rows_per_part, report_progress): EvaluationProgress<'_>,
 ) -> Result<Evaluation, TrainerError> {
     if let Some(module) = trainer.module_scoring() {
-        return Ok(module.score((parameters, normalisation), Source { dataset, rows }, &[])?.0);
+        let scores = module.score((parameters, normalisation), Source { dataset, rows }, &[])?;
+        return Ok(Evaluation::from_module(rows.len(), &scores));
     }
     if !dataset.has_labels() {
         let progress = (rows_per_part, report_progress);

@@ -323,6 +323,30 @@ mod tests {
         assert_eq!(rank(BaseSize { width: u32::MAX, layers: u32::MAX }), 1);
     }
 
+    /// On OSHA's narratives, these jobs reach 0.59, 0.43 and 0.29 of the base's perplexity. The larger two equal about 240
+    /// and 1,400 texts without noise.
+    #[test]
+    fn the_advice_is_true_at_the_measured_sizes() {
+        for (records, measured) in [(500, None), (2000, Some(240.0)), (9500, Some(1400.0))] {
+            let mut job = parse("passes = 'auto'", "", "").unwrap();
+            job.agencies = (0..5).map(|number| format!("a{number}")).collect();
+            let declared = [records / 5; 5];
+            let job = job.resolve(&declared);
+            let plan = Plan::expected(&job, &declared, false).unwrap();
+            let (worth, advice) =
+                (plan.worth_without_noise(&job).unwrap(), plan.learning_warning(&job).unwrap());
+            assert!(
+                advice.contains(&format!("{records} records are worth about {worth:.0} ")),
+                "{advice}"
+            );
+            assert!(!advice.contains("little"), "{advice}");
+            assert!(
+                measured.is_none_or(|texts| (0.75..1.25).contains(&(worth / texts))),
+                "{worth}"
+            );
+        }
+    }
+
     #[test]
     fn following_the_warning_about_training_alone_removes_it() {
         let warning = |agencies: usize, epsilon: f64, training: &str| {

@@ -11,11 +11,11 @@ from typing import Any
 from torch import Tensor, nn
 
 from ...export import ExportError, Network, export
-from ...export.in_python import describe
 from ...export.objective import Objective, Score
 from ...export.own_loss import PooledLossWarning
 from ...export.tensor_file import Origin, with_tensor_file
 from ..accuracy import as_one_number
+from .description import describe
 from .local import RECORDS_PER_PASS, LocalModule
 
 

@@ -59,6 +59,10 @@ class LocalModule:
         """Whether the loss of a batch is the mean of its records' losses."""
         return self.network.python is None and self.network.difference is None
 
+    def has_buffers_of(self, other: LocalModule) -> bool:
+        pairs = zip(self.module.buffers(), other.module.buffers())
+        return all(left.shape == right.shape and torch.equal(left.nan_to_num(), right.nan_to_num()) for left, right in pairs)
+
     def list_tensors(self) -> dict[str, Tensor]:
         """Returns the parameters and buffers by name. A module may replace a buffer in each call."""
         return {**dict(self.module.named_parameters()), **dict(self.module.named_buffers())}

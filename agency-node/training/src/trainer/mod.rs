@@ -4,6 +4,9 @@
 //! per-record cache (at most [`crate::cache::MAX_CACHE_BYTES`]) saves time and leaves results bit-identical. A
 //! trainer must not depend on noise, budgets or peers.
 
+pub(crate) mod descent;
+pub mod module;
+
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -17,8 +20,8 @@ use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
 use crate::decoding::Decoding;
 pub use crate::error::TrainerError;
-use crate::module::{ModuleScoring, ModuleTraining};
 use crate::selected_units::SelectedUnits;
+use module::{ModuleScoring, ModuleTraining};
 
 /// Maximum number of token windows that [`Trainer::batched_window_losses`] may compute together.
 pub const WINDOW_BATCH_SIZE: usize = 16;

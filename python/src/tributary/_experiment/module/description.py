@@ -5,16 +5,16 @@ from __future__ import annotations
 import torch
 from torch import Tensor, nn
 
-from . import check
-from .base import hash_frozen
-from .exporter import check_module, list_trained
-from .initial import initial
-from .network import Network
-from .objective import RECORDS, Objective, Score
-from .own_loss import check_loss, list_inputs
-from .refusals import ExportError
-from .state import unchanged
-from .trace import training
+from ...export import check
+from ...export.base import hash_frozen
+from ...export.exporter import check_module, list_trained
+from ...export.initial import initial
+from ...export.network import Network
+from ...export.objective import RECORDS, Objective, Score
+from ...export.own_loss import check_loss, list_inputs
+from ...export.refusals import ExportError
+from ...export.state import unchanged
+from ...export.trace import training
 
 #: The most characters of a reason that a job accepts.
 MAX_REASON_LENGTH = 1000
