@@ -114,8 +114,8 @@ class OwnModel(unittest.TestCase):
         head[0].load_state_dict(first.module.state_dict())
         second = tributary.fit(self.x, self.classes, model=head, epsilon=1, rounds=3, out="results", progress=False)
         self.assertEqual([round(stage["guarantee"]["epsilon"]) for stage in stages("results")], [3, 1])
-        with self.assertRaisesRegex(tributary.ExportError, "only one earlier model"):
-            tributary.fit(self.x, self.classes, model=second.module)
+        tributary.fit(self.x, self.classes, model=second.module, epsilon=2, rounds=3, out="results", progress=False)
+        self.assertEqual([round(stage["guarantee"]["epsilon"]) for stage in stages("results")], [3, 1, 2])
 
     def test_a_loss_can_penalise_the_callers_module(self):
         net = nn.Linear(4, 1)
@@ -281,7 +281,7 @@ class OwnModel(unittest.TestCase):
             tributary.fit(data, "animal", model=nn.Linear(4, 2), inputs="scan")
         with self.assertRaisesRegex(TypeError, "fill values by NaN"):
             tributary.fit(self.x, self.classes, model=nn.Linear(4, 3), missing=-9999)
-        with self.assertRaisesRegex(TypeError, r"such as Net\(\)"):
+        with self.assertRaisesRegex(TypeError, "model must take no arguments"):
             tributary.fit(data, "class", model=nn.Linear)
 
     def write_sites(self, targets_by_agency):
@@ -356,8 +356,8 @@ class OwnModel(unittest.TestCase):
 
     def test_a_sweep_varies_the_job_of_fit(self):
         script = code(REFERENCE, "## Job files and sweeps")
-        names = {"tributary": tributary, "x": self.x, "y": self.classes, "net": nn.Linear(4, 3)}
-        exec(script.replace("seeds=10", "seeds=2").replace("[0.5, 1, 2, 4, 8]", "[1, 8], 'rounds': 2"), names)
+        names = {"tributary": tributary, "x": self.x, "y": self.classes, "Net": lambda: nn.Linear(4, 3)}
+        exec(script.replace("seeds=10", "seeds=2").replace("[0.5, 1, 2, 4, 8]", "[1, 8], rounds=2"), names)
         self.assertTrue(Path("loss.png").is_file())
         self.assertEqual(list(names["sweep"].table["seeds"]), [2, 2])
 

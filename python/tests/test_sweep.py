@@ -87,12 +87,12 @@ class Sweeps(unittest.TestCase):
             self.assertFalse(table.exists())
 
     def test_what_cannot_be_trained_is_named_at_once_and_left_out(self):
-        with tempfile.TemporaryDirectory() as out, mock.patch("sys.stderr", io.StringIO()) as said:
+        skipped = "skipping .*-0.0005, running the other cells: .*epsilon 0.0005 cannot be"
+        with tempfile.TemporaryDirectory() as out, self.assertWarnsRegex(tributary.TributaryWarning, skipped):
             vary = {"epsilon": [0.0005, 8], "rounds": [1, 2], "clip_norm": [1, 2]}
             sweep = tributary.sweep(SCENARIO, out, seeds=1, vary=vary, progress=False, trainer="reference")
             self.assertEqual(list(sweep.table["target"]), [8] * 4)
             self.assertEqual(sweep.table.pivot(index="clip_norm", columns="rounds", values="accuracy").shape, (2, 2))
-        self.assertRegex(said.getvalue(), "warning: skipping .*-0.0005, running the other cells: .*epsilon 0.0005 cannot be")
 
     def test_a_failure_leads_to_the_runs_that_have_not_failed(self):
         # Through so many layers a step of this size makes numbers that no computer holds.

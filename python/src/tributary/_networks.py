@@ -352,6 +352,10 @@ def builds_module(model: Any) -> bool:
 
 def _build(function: Callable[[], Any], seed: int) -> Any:
     """Returns what the function builds after ``torch.manual_seed(seed)``."""
+    try:
+        inspect.signature(function).bind()
+    except TypeError as error:
+        raise TypeError(f"a function or class that builds the model must take no arguments ({error}): pass model=lambda: Net(...)") from None
     importlib.import_module("torch")
     with seeded(seed):
         return function()

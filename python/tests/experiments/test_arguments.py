@@ -3,6 +3,7 @@
 import sys
 import tempfile
 import unittest
+import warnings
 from pathlib import Path
 from unittest import mock
 
@@ -142,12 +143,13 @@ class Sweeps(unittest.TestCase):
     def test_algorithm_and_privacy_unit_stay_apart_and_invalid_cells_are_skipped(self):
         x, y = blobs(600)
         arguments = {"algorithm": ["fedavg", "fedsgd"], "privacy_unit": ["agency", "record"], "epsilon": [None, 2, 8], "local_epochs": 1}
-        with quiet() as said:
+        with quiet(), warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
             found = tributary.sweep(table=x, target=y, agencies=10, rounds=6, seeds=2, progress=False, **arguments)
         rows = list(zip(found.table["algorithm"], found.table["privacy_unit"], found.table["target"].fillna(0)))
         units = {"fedavg": "agency", "fedsgd": "record"}
         self.assertEqual(rows, [(name, unit if eps else "none", eps) for name, unit in units.items() for eps in (0, 2, 8)])
-        self.assertEqual(said.getvalue().count("warning: skipping"), 4)
+        self.assertEqual(sum(str(each.message).startswith("skipping") for each in caught), 4)
         self.assertIn("noise can protect only the whole agency", (found.folder / "results.md").read_text())
         names = {text.get_text() for text in found.plot("epsilon").get_legend().get_texts()}
         self.assertEqual(names, {"fedavg, no privacy", "fedsgd, no privacy", "fedavg, agency-level privacy", "fedsgd, record-level privacy"})

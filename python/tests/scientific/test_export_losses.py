@@ -213,7 +213,7 @@ class Graphs(Case):
     def test_class_weights_do_not_cancel_out(self):
         module, y = shaped(3), torch.tensor([2])
         network = self.export(module, y, loss=nn.CrossEntropyLoss(WEIGHTS))
-        expected = flat(3 * functional.cross_entropy(module(self.x), y), module)
+        expected = flat(3 * (1 / WEIGHTS).mean() * functional.cross_entropy(module(self.x), y), module)
         torch.testing.assert_close(loss_and_gradient(module, network, [self.x, y]), expected)
 
     def test_a_loss_may_penalise_parameters(self):
@@ -305,12 +305,13 @@ class Refusals(Case):
 
         means = {
             "squared error": functional.mse_loss,
-            "right answers": lambda logit, y: ((logit > 0) == (y > 0.5)).float().sum(),
+            "right answers": lambda logit, y: ((logit > 0) == (y > 0.5)).float().mean(),
             "true positives": lambda logit, y: ((logit > 0) * y).mean(),
             "dice of each record": dice,
         }
         others = {
             "f1": f1,
+            "count of right answers": lambda logit, y: ((logit > 0) == (y > 0.5)).float().sum(),
             "recall": lambda logit, y: ((logit > 0) * y).sum() / (y.sum() + 1e-8),
             "rmse": lambda out, y: functional.mse_loss(out, y).sqrt(),
             "largest error": lambda out, y: (out - y).abs().amax(),

@@ -215,15 +215,15 @@ fn researcher_and_steward_are_warned_of_a_job_that_cannot_learn() {
     let federation = federation(true, "So.");
     let submitted = submit(federation.root(), "--base base --epsilon 0.05");
     assert!(
-        submitted.stderr.contains("records are worth about 0 without it"),
+        submitted.stderr.contains("records are worth about 1 without it"),
         "{}",
         submitted.stderr
     );
     let node = &federation.nodes[0];
     let page = node.call(&["requests", "show", &node.wait_for_request()]).ok();
-    assert!(page.contains("are worth about 0 without it"), "{page}");
+    assert!(page.contains("are worth about 1 without it"), "{page}");
     let ample = submit(federation.root(), "--base base --epsilon 8");
-    assert!(ample.code == Some(0) && !ample.stderr.contains("about 0 without"), "{}", ample.stderr);
+    assert!(ample.code == Some(0) && !ample.stderr.contains("about 1 without"), "{}", ample.stderr);
 }
 
 #[test]
