@@ -23,7 +23,7 @@ class FedLC:
                 optimiser.zero_grad()
                 torch.nn.functional.cross_entropy(module(x[batch]) - margins, y[batch]).backward()
                 optimiser.step()
-        return module.state_dict()
+        return dict(module.state_dict())
 
 
 def network() -> torch.nn.Module:
