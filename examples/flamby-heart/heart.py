@@ -8,7 +8,7 @@ from torch.utils.data import TensorDataset
 
 train, test = {}, {}
 for hospital in ("cleveland", "hungarian", "switzerland", "va"):
-    table = pandas.read_csv(f"processed.{hospital}.data", header=None, na_values="?").drop(columns=[10, 11, 12]).dropna()
+    table = pandas.read_csv(f"processed.{hospital}.data", header=None, na_values="?")[[*range(10), 13]].dropna()
     kinds = {f"{column}={kind}": table[column] == kind for column, kind in [(2, 2), (2, 3), (2, 4), (6, 1), (6, 2)]}
     x, y = table.drop(columns=[2, 6, 13]).assign(**kinds).to_numpy("float32"), (table[[13]] > 0).to_numpy("float32")
     strata = y if min(y.sum(), (1 - y).sum()) > 2 else None
