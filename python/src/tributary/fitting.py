@@ -51,11 +51,12 @@ class Fitted(ModelVerbs):
     #: For a custom network, a trained copy of the ``torch.nn.Module``, in evaluation mode. If some tensors stay at the
     #: agencies, there is no shared module, and ``modules`` has that of each agency.
     module: Optional[nn.Module] = None
+    #: The labels of each target, in the types of the table.
+    _typed_labels: Optional[Labels] = field(default=None, compare=False)
+    #: The module of each agency, if some tensors stay at the agencies.
     modules: Mapping[str, nn.Module] = field(default_factory=dict)
     #: How to call a module that has no exported network.
     _module_inputs: Optional[ModuleInputs] = field(default=None, compare=False)
-    #: The labels of each target, in the types of the table.
-    _typed_labels: Optional[Labels] = field(default=None, compare=False)
 
     def __repr__(self) -> str:
         return f"<fitted by a simulated federation: {self.run.folder}>"
