@@ -95,8 +95,8 @@ class Scripts(unittest.TestCase):
         smaller = {"sweep": reduced(tributary.sweep, seeds=1, rounds=rounds), "fit": reduced(tributary.fit, rounds=rounds)}
         with mock.patch.multiple(tributary, **smaller), contextlib.redirect_stdout(printed), contextlib.redirect_stderr(printed):
             names = runpy.run_path(str(script_of(example)), run_name="__main__")
-        # A sweep warns of each combination that it skips.
-        self.assertNotRegex(printed.getvalue(), r"\bwarning:|TributaryWarning")
+        # A sweep warns of each combination that it skips. Attacks and a small epsilon are meant to ruin some runs.
+        self.assertNotRegex(printed.getvalue(), r"(\bwarning|TributaryWarning):(?!.*worse than a constant prediction)")
         for figure in figures_of(example):
             self.assertGreater(pyplot.imread(figure).std(), 0.05)
         return names
