@@ -86,7 +86,7 @@ class Scripts(unittest.TestCase):
         self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
         self.enterContext(mock.patch.dict(os.environ, ENVIRONMENT))
 
-    def run_example(self, example, rounds):
+    def run_example(self, example, rounds, ruins_runs=False):
         """Runs a script, and returns its variables."""
         from matplotlib import pyplot
 
@@ -96,13 +96,15 @@ class Scripts(unittest.TestCase):
         with mock.patch.multiple(tributary, **smaller), contextlib.redirect_stdout(printed), contextlib.redirect_stderr(printed):
             names = runpy.run_path(str(script_of(example)), run_name="__main__")
         # A sweep warns of each combination that it skips. Attacks and a small epsilon are meant to ruin some runs.
-        self.assertNotRegex(printed.getvalue(), r"(\bwarning|TributaryWarning):(?!.*worse than a constant prediction)")
+        warned = re.findall(r"(?:\bwarning|TributaryWarning):.*", printed.getvalue())
+        self.assertEqual(any("worse than a constant prediction" in line for line in warned), ruins_runs, warned)
+        self.assertEqual([line for line in warned if not (ruins_runs and re.search("the model is (worse than|miscalibrated)", line))], [])
         for figure in figures_of(example):
             self.assertGreater(pyplot.imread(figure).std(), 0.05)
         return names
 
     def test_the_paper_experiment_compares_algorithms_and_privacy_units(self):
-        results = self.run_example("paper-experiment", rounds=12)["results"]
+        results = self.run_example("paper-experiment", rounds=12, ruins_runs=True)["results"]
         table = results.table
         rows = table.set_index(["algorithm", "privacy_unit", table["target"].fillna(0)])["accuracy"]
         expected = [("fedsgd", "record", epsilon) for epsilon in (2, 8, 32)]
@@ -141,7 +143,7 @@ class Scripts(unittest.TestCase):
         self.assertLess(change[2:].max(), 1e-6)
 
     def test_the_geometric_median_withstands_reversed_updates(self):
-        names = self.run_example("aggregation", rounds=10)
+        names = self.run_example("aggregation", rounds=10, ruins_runs=True)
         self.assertGreater(accuracies(names)["fedavg with GeometricMedian"], 0.7)
         self.assertLess(accuracies(names)["fedavg"], 0.4)
         # On a line, the geometric median is the weighted median.
@@ -150,7 +152,7 @@ class Scripts(unittest.TestCase):
             self.assertAlmostEqual(names["GeometricMedian"]().aggregate(updates, counts)["w"][0], median, delta=0.05)
 
     def test_flowers_krum_withstands_both_attacks(self):
-        found = accuracies(self.run_example("flower-krum", rounds=10))
+        found = accuracies(self.run_example("flower-krum", rounds=10, ruins_runs=True))
         self.assertGreater(found["no attack"], 0.75)
         for attack in ("flipped signs", "flipped labels, scaled"):
             self.assertLess(found[attack], 0.5)
