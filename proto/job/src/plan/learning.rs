@@ -146,7 +146,7 @@ mod tests {
             let (spec, plan) = planned(&job, records);
             plan.comparison_with_one_agency(&spec).is_some()
         };
-        assert_eq!([300, 3000, 300_000].map(is_advised), [true, true, false]);
+        assert_eq!([300, 3000, 30_000, 300_000].map(is_advised), [true, true, false, false]);
     }
 
     #[test]
