@@ -440,6 +440,27 @@ fn a_shared_model_is_compared_with_training_alone() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn a_shared_model_of_narratives_is_compared_with_a_curator() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let mut corpus = "site,text,split\n".to_owned();
+    for row in 0..100 {
+        let split = ["train", "train", "train", "validation", "test"][row % 5];
+        writeln!(corpus, "s{},Fell from step {row}.,{split}", row % 3).unwrap();
+    }
+    fs::write(scripts.path("falls.csv"), corpus).unwrap();
+    let line = "training/narratives.py falls.csv --sizes 40 --other-bases --out out";
+    scripts.run(line, "more noise against a colluding agency");
+    assert!(scripts.path("out/narratives.svg").exists());
+
+    // A repeated command trains nothing.
+    let shared = scripts.path("out/falls-pythia-14m-40/shared/adapter_model.safetensors");
+    fs::remove_file(&shared).unwrap();
+    scripts.run(line, "site of FALLS, 60");
+    assert!(!shared.exists());
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn a_shared_model_of_documents_is_scored_at_every_site() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     let mut corpus = "site,text,split\n".to_owned();

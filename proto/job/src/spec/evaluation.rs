@@ -30,7 +30,8 @@ pub struct EvaluationSpec {
     pub bins: u32,
     /// Noise multiplier of each evaluation round. The default is derived from `privacy.epsilon`. The rounds that read
     /// held-out records together use 95 % of that budget, because training never reads those records. If records have no
-    /// key, these costs add to that of training, and the share is 25 %. In a job without `privacy.epsilon`, the default
+    /// key, these costs add to that of training, and the share is 25 %, or 10 % for a tuned language model
+    /// without `every`. In a job without `privacy.epsilon`, the default
     /// is 10. The job's planned privacy cost includes the maximum number of attempts of these rounds.
     #[serde(default = "default_noise")]
     #[schemars(default = "crate::serde_defaults::not_given")]

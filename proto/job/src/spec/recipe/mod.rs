@@ -45,6 +45,10 @@ const TYPICAL_NOISE: f64 = 1.5;
 /// Records times the Gaussian privacy parameter mu, for 10,000 records at epsilon 8 and delta 1e-6.
 const REFERENCE_SIGNAL: f64 = 13_500.0;
 
+/// On short texts, the squared learning rate times the rounds follows this power of the signal. It was chosen on 500 and
+/// 2,000 of OSHA's injury narratives.
+const SIGNAL_EXPONENT: f64 = 0.75;
+
 /// The last learning rate as a share of the first. The noise of the last steps stays in the model.
 const FINAL_RATE_FRACTION: f32 = 0.02;
 
@@ -136,7 +140,8 @@ pub(super) fn default_settings(
     let clip_norm = if is_private { PRIVATE_CLIP_NORM } else { CLIP_NORM };
     let rate = if is_private {
         // The noise in the adapters grows with the rate times the square root of the rounds, and a weak signal repays less.
-        let share = (signal * PRIVATE_ROUNDS / rounds.max(MIN_ROUNDS)).sqrt().min(1.5);
+        let repaid = if corpus.is_some() { signal } else { signal.powf(SIGNAL_EXPONENT) };
+        let share = (repaid * PRIVATE_ROUNDS / rounds.max(MIN_ROUNDS)).sqrt().min(1.5);
         let share = share * corpus.map_or(1.0, Corpus::rate_share);
         let adam = PRIVATE_RATE * share * BaseSize::from_model(&job.model).rate_factor();
         // Adam divides each entry by about the noise of a round's mean gradient, and its momentum does not lengthen a step.
@@ -284,6 +289,31 @@ mod tests {
         let rate =
             |rounds| resolved("'auto'", &format!("rounds = {rounds}"), "").training.learning_rate;
         assert!(rate(2) < rate(128) / 5.0 && rate(2) < rate(10) && rate(128) < rate(20));
+    }
+
+    #[test]
+    fn few_short_texts_get_the_learning_rates_that_were_measured() {
+        let job = parse("passes = 'auto'", "", "").unwrap();
+        let rate = |records: u64| job.resolve(&[records / 2; 2]).training.learning_rate;
+        // The job's base is 32 times as wide as the reference base, whose rates are 0.0027, 0.0033 and 0.004.
+        assert_eq!([500, 2000, 10_000].map(rate), [0.00048, 0.00058, 0.00071]);
+    }
+
+    #[test]
+    fn one_evaluation_without_a_key_leaves_most_of_the_budget_to_training() {
+        let noise = |evaluation: &str| {
+            let job = parse(&format!("passes = 'auto'\n{evaluation}"), "", "").unwrap();
+            let job = job.resolve(&DECLARED);
+            let plan = Plan::expected(&job, &DECLARED, false).unwrap();
+            let training = plan.main.release().unwrap().parameters.noise_multiplier;
+            (training, job.evaluation.map(|evaluation| evaluation.noise_multiplier))
+        };
+        let (unevaluated, _) = noise("");
+        let (training, evaluation) = noise("[evaluation]\nholdout = 0.1");
+        assert_eq!(evaluation, Some(2.09));
+        assert!(training > unevaluated && training < 1.055 * unevaluated, "{training}");
+        let (periodic, _) = noise("[evaluation]\nholdout = 0.1\nevery = 64");
+        assert!(periodic > 1.03 * training, "{periodic}");
     }
 
     #[test]

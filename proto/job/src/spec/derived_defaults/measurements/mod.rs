@@ -36,6 +36,10 @@ const HELD_OUT_SHARE: f64 = 0.95;
 /// that they would have with a key, and training has 15 to 20 % more.
 const KEYLESS_SHARE: f64 = 0.25;
 
+/// The same share for the only evaluation of a tuned language model, which raises the noise of training by 5 %. Noise limits
+/// such a model even at a large epsilon, and its gain over the base is large enough to show in a coarser measurement.
+const KEYLESS_TUNING_SHARE: f64 = 0.1;
+
 /// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact. Two parts of
 /// delta grow with exp(epsilon) but are still negligible here: one covers the noise sampler's error, the other an
 /// attacker's advantage against the cryptography.
@@ -119,7 +123,7 @@ impl HeldOutRounds {
         let remaining = if job.charges_parts_separately(Version::NEWEST) {
             (HELD_OUT_SHARE * budget - spent).max(half)
         } else {
-            (KEYLESS_SHARE * budget).min(half)
+            (keyless_share(job) * budget).min(half)
         };
         if self.evaluation && self.fairness { remaining / 2.0 } else { remaining }
     }
@@ -134,6 +138,16 @@ impl HeldOutRounds {
         if let (true, Some(section), Some(noise)) = (self.fairness, &mut job.fairness, noise) {
             section.noise_multiplier = noise;
         }
+    }
+}
+
+fn keyless_share(job: &JobSpec) -> f64 {
+    // Periodic evaluations divide their share, and decide when training stops.
+    let evaluates_once = job.evaluation.is_some_and(|evaluation| evaluation.every.is_none());
+    if evaluates_once && job.model.tunes_language_model() {
+        KEYLESS_TUNING_SHARE
+    } else {
+        KEYLESS_SHARE
     }
 }
 

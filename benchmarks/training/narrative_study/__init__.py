@@ -1,0 +1,1 @@
+"""The models, the trusted curator and the report of ``narratives.py``."""
