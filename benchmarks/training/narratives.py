@@ -3,8 +3,8 @@
     python benchmarks/training/narratives.py target/corpora/{osha,msha}.csv.gz --out target/narratives
 
 A corpus has the columns site, text and split (train, validation or test), in a random order of rows. The script prints tables in
-Markdown, and draws `narratives.svg`. The folder keeps each result, so a repeated command continues. The script needs the package
-with its extra `transformers`, Opacus and matplotlib. It uses a GPU if there is one.
+Markdown, and draws `narratives.svg`. The folder keeps each result, so a repeated command continues; use a new
+folder after changing Tributary, a corpus or `--scored`. The script needs the package with its extra `transformers`, Opacus and matplotlib. It uses a GPU if there is one.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import NullFormatter, ScalarFormatter
 from numpy.typing import NDArray
 
-from narrative_study.models import Consortium
+from narrative_study.models import AGENCIES, Consortium
 
 #: Each model's label, colour and marker. Each site has its own model of the first two kinds.
 MODELS = {
@@ -43,13 +43,22 @@ def ratio(consortium: Consortium, model: str, other: str, site: str | None = Non
     return perplexity(consortium, model, site) / perplexity(consortium, other, site)
 
 
+def estimate_worth(consortium: Consortium, consortia: Sequence[Consortium]) -> float:
+    """Returns the texts with which training without noise equals the shared model, by a power law through the equal agencies' results."""
+    equal = [each for each in consortia if each.name == consortium.name and not each.has_real_sites]
+    sizes = [size for each in equal for size in (each.size / AGENCIES, each.size)]
+    ratios = [ratio(each, model, "base") for each in equal for model in ("alone", "pooled")]
+    slope, intercept = numpy.polyfit(numpy.log(ratios), numpy.log(sizes), 1)
+    return math.exp(intercept + slope * math.log(ratio(consortium, "shared", "base")))
+
+
 def print_overview(consortia: Sequence[Consortium]) -> None:
     rows = []
     for each in consortia:
         sites = each.count_sites()
         wins = [f"{sum(ratio(each, model, 'alone', site) < 1 for site in sites)} of {len(sites)}" for model in ("shared", "adapted")]
-        rows.append([_describe(each), *(_format_scores(each, model) for model in COLUMNS), *wins])
-    _print_table(["corpus, texts", *COLUMNS, "sites where shared beats alone", "where adapted does"], rows)
+        rows.append([_describe(each), *(_format_scores(each, model) for model in COLUMNS), f"{estimate_worth(each, consortia):,.0f}", *wins])
+    _print_table(["corpus, texts", *COLUMNS, "worth in texts", "sites where shared beats alone", "where adapted does"], rows)
 
 
 def print_gaps(consortia: Sequence[Consortium]) -> None:

@@ -9,7 +9,7 @@ use super::prediction::{left_out_comment, quoted};
 use super::{JobSettings, RecordLength};
 
 /// A draft holds out this many records, which give the gain over the base to within 0.1 bits per token at epsilon 1,
-/// or 0.3 without a record key.
+/// or to within 0.3 without a record key.
 const HELD_OUT_RECORDS: f64 = 2000.0;
 
 /// The smallest and the largest share of the records that a draft holds out, in percent.

@@ -5,10 +5,10 @@ use crate::spec::{JobSpec, concentrated_mu};
 
 /// A language model that was tuned with noise is about as good as one that was tuned without noise on this share of
 /// `records / noise`, where `noise` is what remains in the whole job's mean gradient (`docs/reference/training/recipe.md`).
-const EQUIVALENT_SHARE: f64 = 0.13;
+const EQUIVALENT_SHARE: f64 = 0.07;
 
 /// [`EQUIVALENT_SHARE`] was measured on jobs that are worth up to half as many records. A larger job gets no warning from it.
-const MAX_MEASURED_WORTH: f64 = 3000.0;
+const MAX_MEASURED_WORTH: f64 = 1500.0;
 
 /// A larger epsilon protects so little that it is never suggested.
 const MAX_SUGGESTED_EPSILON: f64 = 20.0;
@@ -44,7 +44,7 @@ impl Plan {
         let noise = self.main.noise_in_units(self.thresholds.n.into()) / spec.privacy.clip_norm;
         let worth =
             EQUIVALENT_SHARE * self.batch * f64::from(self.schedule.training).sqrt() / noise;
-        Some(worth.min(self.batch / self.main.sampling_rate()))
+        Some(worth.max(1.0).min(self.batch / self.main.sampling_rate()))
     }
 
     /// Returns a warning if the noise is too large for the job to learn, or to beat an agency that trains alone.

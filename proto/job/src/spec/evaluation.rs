@@ -30,15 +30,15 @@ pub struct EvaluationSpec {
     pub bins: u32,
     /// Noise multiplier of each evaluation round. The default is derived from `privacy.epsilon`. The rounds that read
     /// held-out records together use 95 % of that budget, because training never reads those records. If records have no
-    /// key, these costs add to that of training, and the share is 25 %, or 10 % for a tuned language model
-    /// without `every`. In a job without `privacy.epsilon`, the default
+    /// key, these costs add to that of training, and the share is 25 %, or as little as 10 % for tuning on
+    /// short texts. In a job without `privacy.epsilon`, the default
     /// is 10. The job's planned privacy cost includes the maximum number of attempts of these rounds.
     #[serde(default = "default_noise")]
     #[schemars(default = "crate::serde_defaults::not_given")]
     pub noise_multiplier: f64,
     /// Whether privacy budget is reserved for one attempt of the evaluation, which halves its noise. If that attempt
     /// fails after agencies have paid for it, the model is released without metrics. True by default in a private job
-    /// that omits `every` and `noise_multiplier`.
+    /// that omits `every`, unless it states `noise_multiplier` and no `privacy.epsilon`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub single_attempt: Option<bool>,
     /// For a language model, whether each text or person counts once, instead of each token. The evaluation then also

@@ -134,7 +134,8 @@ fn fill_required(job: &mut JobSpec, written: &WrittenJob, declared: &[u64]) {
         fill_steps(job, written, &followed);
     }
     exact_mean::keep_steps_plain(job, written);
-    measurements::fill(job, written);
+    let short_texts = recipe::tunes_on_short_texts(written).then_some(records);
+    measurements::fill(job, written, short_texts);
 }
 
 pub(super) fn fill_steps(job: &mut JobSpec, written: &WrittenJob, defaults: &DefaultSettings) {

@@ -147,8 +147,8 @@ mod tests {
     #[test]
     fn short_texts_keep_their_recipe_even_with_many_default_windows() {
         let job = parse(256, "", "");
-        assert_eq!(resolve(&job, &UNEQUAL), (16.0, 89, 0.0033, None));
-        assert_eq!(resolve(&job, &[10, 10, 380]), (16.0, 26, 0.0018, None));
+        assert_eq!(resolve(&job, &UNEQUAL), (16.0, 89, 0.0036, None));
+        assert_eq!(resolve(&job, &[10, 10, 380]), (16.0, 26, 0.0027, None));
     }
 
     #[test]

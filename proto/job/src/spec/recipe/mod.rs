@@ -122,6 +122,14 @@ pub fn local_learning_rate(model: &ModelSpec) -> f32 {
     round_to_two_digits(NOISELESS_RATE * BaseSize::from_model(model).rate_factor()) as f32
 }
 
+/// Whether the recipe applies to a job whose privacy unit is one text that is no long document. The declared records then
+/// count the units.
+pub(super) fn tunes_on_short_texts(written: &WrittenJob) -> bool {
+    written.recipe().is_some()
+        && written.data.person_column.is_none()
+        && documents::document_length(written).is_none()
+}
+
 /// Returns the defaults of a job whose agencies declare these records. Each follows the job's explicit settings.
 pub(super) fn default_settings(
     job: &JobSpec,
@@ -140,7 +148,8 @@ pub(super) fn default_settings(
     let clip_norm = if is_private { PRIVATE_CLIP_NORM } else { CLIP_NORM };
     let rate = if is_private {
         // The noise in the adapters grows with the rate times the square root of the rounds, and a weak signal repays less.
-        let repaid = if corpus.is_some() { signal } else { signal.powf(SIGNAL_EXPONENT) };
+        let repaid =
+            if tunes_on_short_texts(written) { signal.powf(SIGNAL_EXPONENT) } else { signal };
         let share = (repaid * PRIVATE_ROUNDS / rounds.max(MIN_ROUNDS)).sqrt().min(1.5);
         let share = share * corpus.map_or(1.0, Corpus::rate_share);
         let adam = PRIVATE_RATE * share * BaseSize::from_model(&job.model).rate_factor();
@@ -296,7 +305,7 @@ mod tests {
         let job = parse("passes = 'auto'", "", "").unwrap();
         let rate = |records: u64| job.resolve(&[records / 2; 2]).training.learning_rate;
         // The job's base is 32 times as wide as the reference base, whose rates are 0.0027, 0.0033 and 0.004.
-        assert_eq!([500, 2000, 10_000].map(rate), [0.00048, 0.00058, 0.00071]);
+        assert_eq!([500, 2000, 10_000].map(rate), [0.00048, 0.00057, 0.00071]);
     }
 
     #[test]
@@ -310,10 +319,21 @@ mod tests {
         };
         let (unevaluated, _) = noise("");
         let (training, evaluation) = noise("[evaluation]\nholdout = 0.1");
-        assert_eq!(evaluation, Some(2.09));
+        assert_eq!(evaluation, Some(2.08));
         assert!(training > unevaluated && training < 1.055 * unevaluated, "{training}");
         let (periodic, _) = noise("[evaluation]\nholdout = 0.1\nevery = 64");
         assert!(periodic > 1.03 * training, "{periodic}");
+    }
+
+    #[test]
+    fn few_texts_and_documents_keep_a_larger_share_for_their_evaluation() {
+        let noise = |records: u64, windows: Option<u32>| {
+            let mut job = parse("passes = 'auto'\n[evaluation]\nholdout = 0.1", "", "").unwrap();
+            job.data.max_windows_per_text = windows;
+            job.resolve(&[records / 2; 2]).evaluation.unwrap().noise_multiplier
+        };
+        assert_eq!([100, 300, 500].map(|records| noise(records, None)), [1.32, 1.58, 2.08]);
+        assert_eq!(noise(10_000, Some(8)), 1.32);
     }
 
     #[test]
@@ -353,27 +373,21 @@ mod tests {
         assert_eq!(rank(BaseSize { width: u32::MAX, layers: u32::MAX }), 1);
     }
 
-    /// On OSHA's narratives, these jobs reach 0.59, 0.43 and 0.29 of the base's perplexity. The larger two equal about 240
-    /// and 1,400 texts without noise.
+    /// `docs/reference/results/narratives.md` has the measurements: the agencies, their mean number of texts, and the texts
+    /// with which training without noise equals their shared model.
     #[test]
     fn the_advice_is_true_at_the_measured_sizes() {
-        for (records, measured) in [(500, None), (2000, Some(240.0)), (9500, Some(1400.0))] {
-            let mut job = parse("passes = 'auto'", "", "").unwrap();
-            job.agencies = (0..5).map(|number| format!("a{number}")).collect();
-            let declared = [records / 5; 5];
+        for (agencies, texts, measured) in [(5, 100, 40.0), (5, 400, 156.0), (27, 352, 700.0)] {
+            let mut job = parse("passes = 'auto'\n[evaluation]\nholdout = 0.1", "", "").unwrap();
+            job.agencies = (0..agencies).map(|number| format!("a{number}")).collect();
+            let declared = vec![texts; agencies];
             let job = job.resolve(&declared);
             let plan = Plan::expected(&job, &declared, false).unwrap();
-            let (worth, advice) =
-                (plan.worth_without_noise(&job).unwrap(), plan.learning_warning(&job).unwrap());
-            assert!(
-                advice.contains(&format!("{records} records are worth about {worth:.0} ")),
-                "{advice}"
-            );
+            let worth = plan.worth_without_noise(&job).unwrap();
+            assert!((0.75..1.25).contains(&(worth / measured)), "{worth} for {measured}");
+            let advice = plan.learning_warning(&job).unwrap_or_default();
+            assert_eq!(advice.contains("do better alone"), measured < texts as f64, "{advice}");
             assert!(!advice.contains("little"), "{advice}");
-            assert!(
-                measured.is_none_or(|texts| (0.75..1.25).contains(&(worth / texts))),
-                "{worth}"
-            );
         }
     }
 
@@ -384,15 +398,15 @@ mod tests {
             let file = file.replace("epsilon = 8.0", &format!("epsilon = {epsilon:?}"));
             let mut job = WrittenJob::from_toml(&file).unwrap();
             job.agencies = (0..agencies).map(|number| format!("a{number}")).collect();
-            let declared = vec![2000; agencies];
+            let declared = vec![1000; agencies];
             let job = job.resolve(&declared);
             Plan::expected(&job, &declared, false).unwrap().learning_warning(&job)
         };
-        let few = warning(6, 8.0, "").unwrap();
+        let few = warning(12, 8.0, "").unwrap();
         assert!(few.contains("do better alone") && few.len() < 240, "{few}");
         let advised = |words: &str| few.split_once(words).unwrap().1.split(' ').next().unwrap();
         assert_eq!(warning(advised("takes ").parse().unwrap(), 8.0, ""), None, "{few}");
-        assert_eq!(warning(6, advised("of about ").parse().unwrap(), ""), None, "{few}");
+        assert_eq!(warning(12, advised("of about ").parse().unwrap(), ""), None, "{few}");
         assert!(!warning(3, 8.0, "").unwrap().contains("epsilon"));
         assert!(warning(20, 8.0, "server.rule = 'adam'").unwrap().contains("training.server.tau"));
     }

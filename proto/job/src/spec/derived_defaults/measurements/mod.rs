@@ -36,9 +36,13 @@ const HELD_OUT_SHARE: f64 = 0.95;
 /// that they would have with a key, and training has 15 to 20 % more.
 const KEYLESS_SHARE: f64 = 0.25;
 
-/// The same share for the only evaluation of a tuned language model, which raises the noise of training by 5 %. Noise limits
-/// such a model even at a large epsilon, and its gain over the base is large enough to show in a coarser measurement.
+/// The same share for the only evaluation of a language model that is tuned on short texts, where it raises the noise of
+/// training by 5 %. Noise limits such a model even at a large epsilon, and it gains far more over its base than one on documents.
 const KEYLESS_TUNING_SHARE: f64 = 0.1;
+
+/// An evaluation gives no metrics if its count of records is lost in the noise. With this many records for each unit of the
+/// noise multiplier, the count is five standard deviations of its noise.
+const MIN_RECORDS_PER_NOISE: f64 = 19.0;
 
 /// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact. Two parts of
 /// delta grow with exp(epsilon) but are still negligible here: one covers the noise sampler's error, the other an
@@ -53,8 +57,9 @@ const MIN_EPSILON: f64 = 0.001;
 /// of `STATISTICS_SHARE` goes to training.
 const MIN_STATISTICS_NOISE: f64 = 20.0;
 
-/// Chooses the open noise multipliers once the number of training rounds is known.
-pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
+/// Chooses the open noise multipliers once the number of training rounds is known. `short_texts` is the declared count of a
+/// job that tunes a language model on short texts.
+pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob, short_texts: Option<u64>) {
     // The statistics round of trees has its own default.
     let derives_statistics =
         written.stated.statistics_noise.is_none() && job.model.family().forest().is_none();
@@ -83,7 +88,8 @@ pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
         // Stating the noise of one kind of round does not enlarge the other's share.
         let fairness = job.fairness.is_some() && !has_attribution;
         let usual = HeldOutRounds { evaluation: true, fairness };
-        rest.held_out_budget(job, budget).min(usual.held_out_budget(job, budget))
+        let keyless = keyless_share(job, short_texts, budget);
+        rest.held_out_budget(job, budget, keyless).min(usual.held_out_budget(job, budget, keyless))
     } else {
         COMPETING_SHARE * budget
     };
@@ -102,7 +108,7 @@ impl HeldOutRounds {
     /// Returns the budget of each kind of round on held-out records whose noise is open: an equal part of the budget
     /// that remains after the other rounds on those records. Training gets a share of it only if the parts are not
     /// charged separately. The result is not positive if nothing remains.
-    fn held_out_budget(self, job: &JobSpec, budget: f64) -> f64 {
+    fn held_out_budget(self, job: &JobSpec, budget: f64, keyless_share: f64) -> f64 {
         let attempts = f64::from(job.secure_aggregation.max_attempts);
         let mut spent = 0.0;
         if Schedule::from_spec(job, false).statistics {
@@ -123,7 +129,7 @@ impl HeldOutRounds {
         let remaining = if job.charges_parts_separately(Version::NEWEST) {
             (HELD_OUT_SHARE * budget - spent).max(half)
         } else {
-            (keyless_share(job) * budget).min(half)
+            (keyless_share * budget).min(half)
         };
         if self.evaluation && self.fairness { remaining / 2.0 } else { remaining }
     }
@@ -141,14 +147,14 @@ impl HeldOutRounds {
     }
 }
 
-fn keyless_share(job: &JobSpec) -> f64 {
+/// Returns the share of the budget for the rounds on held-out records, if records have no key.
+fn keyless_share(job: &JobSpec, short_texts: Option<u64>, budget: f64) -> f64 {
     // Periodic evaluations divide their share, and decide when training stops.
-    let evaluates_once = job.evaluation.is_some_and(|evaluation| evaluation.every.is_none());
-    if evaluates_once && job.model.tunes_language_model() {
-        KEYLESS_TUNING_SHARE
-    } else {
-        KEYLESS_SHARE
-    }
+    let single = job.evaluation.filter(|evaluation| evaluation.every.is_none());
+    let (Some(evaluation), Some(texts)) = (single, short_texts) else { return KEYLESS_SHARE };
+    let largest_noise = evaluation.holdout * texts as f64 / MIN_RECORDS_PER_NOISE;
+    let needed = evaluation_attempts(job) / (largest_noise.powi(2) * budget);
+    needed.clamp(KEYLESS_TUNING_SHARE, KEYLESS_SHARE)
 }
 
 /// The job's budget in mu^2; `None` without a valid target epsilon and delta. The job has not been validated yet.
