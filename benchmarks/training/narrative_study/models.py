@@ -35,7 +35,7 @@ def read_corpus(corpus: Path, base: str) -> pandas.DataFrame:
     table = table[table["split"] != "extra"]
     tokens = tokenizer(table["text"].tolist())["input_ids"]
     records = [plain_peft.Record(text[:1], [*text[1:], tokenizer.eos_token_id]) for text in tokens]
-    return table.assign(record=records)[[record.length <= CONTEXT for record in records]]
+    return table.assign(record=pandas.Series(records, table.index))[[record.length <= CONTEXT for record in records]]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -76,7 +76,7 @@ class Consortium:
     def count_sites(self) -> dict[str, int]:
         """Returns the training texts of each site that has test texts, largest first."""
         counts, scored = self.texts("train")["site"].value_counts(), set(self.texts("test")["site"])
-        return {site: int(count) for site, count in sorted(counts.items(), key=lambda item: (-item[1], item[0])) if site in scored}
+        return {str(site): int(count) for site, count in sorted(counts.items(), key=lambda item: (-item[1], item[0])) if site in scored}
 
     def score_base(self) -> None:
         self._score("base", lambda: plain_peft.load(self.base))

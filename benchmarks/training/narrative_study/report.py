@@ -11,7 +11,7 @@ from typing import Any
 import numpy
 from matplotlib.figure import Figure
 from matplotlib.ticker import NullFormatter, ScalarFormatter
-from numpy.typing import NDArray
+from numpy.typing import ArrayLike, NDArray
 
 from narrative_study.models import AGENCIES, Consortium
 
@@ -29,9 +29,9 @@ COLUMNS = ("base", "alone", "shared", "adapted", "pooled")
 def read_scores(consortium: Consortium, model: str, site: str | None = None) -> NDArray[numpy.float64]:
     """Returns the nats, tokens and right tokens in the test texts of one site, or of all."""
     if site is None:
-        return numpy.sum([read_scores(consortium, model, each) for each in consortium.count_sites()], axis=0)
+        return _add_rows([read_scores(consortium, model, each) for each in consortium.count_sites()])
     scores = numpy.array(json.loads((consortium.folder / (f"{model}-{site}.json" if model in LOCAL else f"{model}.json")).read_bytes()))
-    return numpy.sum(scores if model in LOCAL else scores[(consortium.texts("test")["site"] == site).to_numpy()], axis=0)
+    return _add_rows(scores if model in LOCAL else scores[(consortium.texts("test")["site"] == site).to_numpy()])
 
 
 def perplexity(consortium: Consortium, model: str, site: str | None = None) -> float:
@@ -71,7 +71,7 @@ def print_gaps(consortia: Sequence[Consortium]) -> None:
 
 def print_causes(consortium: Consortium, causes: Mapping[str, Any]) -> None:
     """``causes`` has the test scores of a curator after each further disadvantage."""
-    totals = {cause: numpy.sum(scores, axis=0) for cause, scores in causes.items()}
+    totals = {cause: _add_rows(scores) for cause, scores in causes.items()}
     found = {cause: math.exp(nats / tokens) for cause, (nats, tokens, _) in totals.items()}
     found["the job itself"] = perplexity(consortium, "shared")
     earlier = [None, *found.values()]
@@ -108,6 +108,10 @@ def draw(consortia: Sequence[Consortium], file: Path) -> None:
         axes.set(ylabel="perplexity ÷ the base's (lower is better)", ylim=(0, None))
     grid[0, 0].legend(loc="lower left", fontsize="small")
     figure.savefig(file, metadata={"Date": None})
+
+
+def _add_rows(rows: ArrayLike) -> NDArray[numpy.float64]:
+    return numpy.asarray(numpy.sum(rows, axis=0), numpy.float64)
 
 
 def _describe(consortium: Consortium) -> str:

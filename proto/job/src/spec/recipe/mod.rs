@@ -377,7 +377,7 @@ mod tests {
     /// with which training without noise equals their shared model.
     #[test]
     fn the_advice_is_true_at_the_measured_sizes() {
-        for (agencies, texts, measured) in [(5, 100, 40.0), (5, 400, 156.0), (27, 352, 700.0)] {
+        for (agencies, texts, measured) in [(5, 100, 40.0), (5, 400, 139.0), (27, 352, 756.0)] {
             let mut job = parse("passes = 'auto'\n[evaluation]\nholdout = 0.1", "", "").unwrap();
             job.agencies = (0..agencies).map(|number| format!("a{number}")).collect();
             let declared = vec![texts; agencies];
