@@ -5,7 +5,7 @@ use crate::spec::{JobSpec, concentrated_mu};
 
 /// A language model that was tuned with noise is about as good as one that was tuned without noise on this share of
 /// `records / noise`, where `noise` is what remains in the whole job's mean gradient (`docs/reference/training/recipe.md`).
-const EQUIVALENT_SHARE: f64 = 0.07;
+const EQUIVALENT_SHARE: f64 = 0.08;
 
 /// [`EQUIVALENT_SHARE`] was measured on jobs that are worth up to half as many records. A larger job gets no warning from it.
 const MAX_MEASURED_WORTH: f64 = 1500.0;

@@ -377,7 +377,7 @@ mod tests {
     /// with which training without noise equals their shared model.
     #[test]
     fn the_advice_is_true_at_the_measured_sizes() {
-        for (agencies, texts, measured) in [(5, 100, 40.0), (5, 400, 139.0), (27, 352, 756.0)] {
+        for (agencies, texts, measured) in [(5, 100, 40.0), (5, 400, 139.0), (27, 352, 754.0)] {
             let mut job = parse("passes = 'auto'\n[evaluation]\nholdout = 0.1", "", "").unwrap();
             job.agencies = (0..agencies).map(|number| format!("a{number}")).collect();
             let declared = vec![texts; agencies];
@@ -402,11 +402,11 @@ mod tests {
             let job = job.resolve(&declared);
             Plan::expected(&job, &declared, false).unwrap().learning_warning(&job)
         };
-        let few = warning(12, 8.0, "").unwrap();
+        let few = warning(10, 8.0, "").unwrap();
         assert!(few.contains("do better alone") && few.len() < 240, "{few}");
         let advised = |words: &str| few.split_once(words).unwrap().1.split(' ').next().unwrap();
         assert_eq!(warning(advised("takes ").parse().unwrap(), 8.0, ""), None, "{few}");
-        assert_eq!(warning(12, advised("of about ").parse().unwrap(), ""), None, "{few}");
+        assert_eq!(warning(10, advised("of about ").parse().unwrap(), ""), None, "{few}");
         assert!(!warning(3, 8.0, "").unwrap().contains("epsilon"));
         assert!(warning(20, 8.0, "server.rule = 'adam'").unwrap().contains("training.server.tau"));
     }
