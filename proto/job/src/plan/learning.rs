@@ -10,6 +10,9 @@ const EQUIVALENT_SHARE: f64 = 0.08;
 /// [`EQUIVALENT_SHARE`] was measured on jobs that are worth up to half as many records. A larger job gets no warning from it.
 const MAX_MEASURED_WORTH: f64 = 1500.0;
 
+/// The worth of a job grows a little more slowly than its records, so a remedy aims this much higher than the shortfall.
+const REMEDY_MARGIN: f64 = 1.05;
+
 /// A larger epsilon protects so little that it is never suggested.
 const MAX_SUGGESTED_EPSILON: f64 = 20.0;
 
@@ -87,7 +90,7 @@ impl Plan {
         let remedy = if passes < 2.0 {
             Some(", or more passes (training.rounds × privacy.sampling_rate)".to_owned())
         } else {
-            let epsilon = self.epsilon_with_less_noise(spec, shortfall);
+            let epsilon = self.epsilon_with_less_noise(spec, REMEDY_MARGIN * shortfall);
             let epsilon = epsilon.filter(|epsilon| *epsilon <= MAX_SUGGESTED_EPSILON);
             epsilon.map(|epsilon| format!(", or an epsilon of about {:.0}", epsilon.ceil()))
         };
@@ -98,7 +101,7 @@ impl Plan {
             "with this noise, {records:.0} {weighted}records are worth about {equivalent:.0} without it, so an agency of average size, \
              with {:.0}, will probably do better alone on its own texts. Matching it takes {:.0} such agencies{remedy}",
             records / agencies,
-            (agencies * shortfall).ceil(),
+            (agencies * REMEDY_MARGIN * shortfall).ceil(),
         ))
     }
 
