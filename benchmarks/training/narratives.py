@@ -4,7 +4,7 @@
 
 A corpus has the columns site, text and split (train, validation or test), in a random order of rows. The script prints tables in
 Markdown, and draws `narratives.svg`. The folder keeps each result, so a repeated command continues; use a new
-folder after changing Tributary, a corpus or `--scored`. The script needs the package with its extra `transformers`, Opacus and matplotlib. It uses a GPU if there is one.
+folder after changing Tributary, a corpus or `--scored`. The script needs the package with its extra `transformers`, Opacus and matplotlib. It looks for a GPU, but has run only on processors.
 """
 
 from __future__ import annotations
