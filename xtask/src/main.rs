@@ -4,7 +4,6 @@
 //! packages, and `bench` runs benchmarks. This crate uses Tributary's programs only through their command lines.
 
 mod bench;
-mod chaos;
 mod check;
 mod demo;
 mod docs;
@@ -43,9 +42,18 @@ enum Task {
     /// Run a federation of real processes on this machine and report what it achieved.
     Demo(demo::DemoArgs),
     /// Create the virtual environment target/env, with the Python package and the programs that the demo has built.
-    Env,
+    Env {
+        /// Also build the trainer for PyTorch modules, and install PyTorch and scikit-learn.
+        #[arg(long)]
+        torch: bool,
+    },
     /// Repeatedly kill processes of a real federation, and check that no round or budget charge is lost.
-    Chaos(chaos::ChaosArgs),
+    #[command(disable_help_flag = true)]
+    Chaos {
+        /// The options of the program in tests/chaos.
+        #[arg(allow_hyphen_values = true)]
+        options: Vec<String>,
+    },
     /// Run benchmarks on this machine, optionally in comparison with other systems such as Flower.
     Bench(bench::BenchArgs),
     /// Build a Python wheel, and Debian packages of the node and the aggregator.
@@ -102,8 +110,8 @@ fn perform(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Task::Setup(args) => setup::run(&repo, &args.plan()),
         Task::Demo(args) => demo::run(&repo, &args),
-        Task::Env => setup::environment::run(&repo),
-        Task::Chaos(args) => chaos::run(&repo, &args),
+        Task::Env { torch } => setup::environment::run(&repo, torch),
+        Task::Chaos { options } => check::run_chaos(&repo, &options),
         Task::Bench(args) => bench::run(&repo, &args),
         Task::Package(args) => package::run(&repo, &args),
         Task::Docs(args) => docs::run(&repo, &args),

@@ -8,7 +8,6 @@ pub mod assets;
 pub mod card_file;
 pub mod dataset;
 pub mod dropout;
-pub mod identifier;
 pub mod language;
 pub mod mapping;
 mod person_sample;
@@ -16,16 +15,15 @@ pub mod persons;
 pub mod query;
 pub mod records;
 pub mod report;
-pub mod source;
 pub mod sparse;
 pub mod sums;
 
 mod chunked;
-mod error;
 mod holdout;
-mod prefetch;
 mod structure;
 mod table;
+
+use tributary_formats::{error, prefetch};
 
 pub use assets::Assets;
 pub use dataset::{CategoryCoverage, DataError, Dataset, TextProblem};
@@ -41,3 +39,4 @@ pub use table::classes::Classes;
 pub use table::date_parts::DatePartsTable;
 pub use table::missing_markers;
 pub use table::targets::{CodeIndex, CodeLabel};
+pub use tributary_formats::{self as source, identifier};

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use tributary_data::dataset::RowNumbers;
 use tributary_data::{Assets, Dataset};
+use tributary_job::RowChecks;
 use tributary_job::spec::{DataSpec, LabelValues, printable};
 use tributary_model_files::adapted_classifier::{self, Regression};
 use tributary_model_files::description::{KEY_FEW_LABELS, KEY_MISSING_TARGETS, ModelDescription};
@@ -155,7 +156,7 @@ impl SharedModel<'_> {
                 let wide = wide_spec.as_ref().map(read).transpose()?;
                 Ok((dataset, wide, card_warning(source, &file.metadata, None)))
             })?;
-        let mut found = spec.account_warnings(&dataset.row_account(spec, false));
+        let mut found = RowChecks(spec).account_warnings(&dataset.row_account(spec, false));
         found.extend(describe_third_answers(spec, &dataset));
         let name_table = |warning: &String| format!("{}: {warning}", path.display());
         warnings.extend(found.iter().chain(&of_cards).map(name_table));

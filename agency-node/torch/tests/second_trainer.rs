@@ -520,7 +520,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
 #[ignore = "slow: it needs PyTorch"]
 fn eight_billion_parameters_at_2048_tokens_fit_the_memory_estimate_and_24_gb() {
     let Some(python) = python() else { return };
-    let job = include_str!("../../../proto/job/src/family/transformers/llama-8b.toml");
+    let job = include_str!("../../../proto/job-spec/src/family/transformers/llama-8b.toml");
     let JobSpec { model, data, .. } = JobSpec::from_toml(job).unwrap();
     let measurement = run_script(&python, "large", Path::new("."));
     let architecture: Architecture =

@@ -112,3 +112,29 @@ fn finish_group(group: Command, is_local: fn(&str) -> bool) -> Command {
         if is_local(command.get_name()) { command.args(&hidden) } else { command }
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_that_opens_a_table_has_the_same_format_options() {
+        let options = |path: &str| {
+            let tree = command();
+            let found =
+                path.split(' ').fold(&tree, |parent, name| parent.find_subcommand(name).unwrap());
+            Vec::from_iter(
+                found.get_arguments().filter_map(|option| option.get_long()).map(str::to_owned),
+            )
+        };
+        let expected = "encoding delimiter decimal date first-year timezone timedeltas sheet member layout lines-above \
+            positions skip-rows pattern picture missing";
+        for path in ["new", "predict", "query", "node dataset add", "node setup"] {
+            let own = options(path);
+            let lacking = Vec::from_iter(
+                expected.split(' ').filter(|name| !own.iter().any(|own| own == name)),
+            );
+            assert!(lacking.is_empty(), "`{path}` lacks {lacking:?}");
+        }
+    }
+}

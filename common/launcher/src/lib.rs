@@ -23,6 +23,7 @@ pub mod showcase;
 mod status;
 pub mod syncs;
 pub mod table;
+mod watch;
 
 pub use aggregator::Aggregator;
 pub use cluster::Cluster;
@@ -37,6 +38,7 @@ pub use process::{CommandOutput, Process, call, processes_mentioning, run};
 pub use s3::S3;
 pub use showcase::Showcase;
 pub use status::{JobStatus, State};
+pub use watch::StallDetector;
 
 /// The glibc allocator settings of the aggregator's service unit, for benchmarks: one heap for all threads.
 pub const AGGREGATOR_ALLOCATOR: (&str, &str) = (

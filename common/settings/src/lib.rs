@@ -3,6 +3,7 @@
 //! This crate is independent of any particular file. Each type validates its own value ranges.
 
 pub mod edit;
+mod keys;
 pub mod nearest;
 pub mod reference;
 mod schema_check;
@@ -16,6 +17,7 @@ use toml::Table;
 
 use crate::nearest::nearest;
 
+pub use keys::keys_of;
 pub use schema_check::{expects_list, nearest_alternative};
 
 /// The `field` of an error that concerns the whole file.

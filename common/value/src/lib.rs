@@ -4,6 +4,7 @@
 //! consistently. This crate handles one value at a time; the caller resolves formats that depend on the whole column.
 //! [`terminal`] formats text for display, and [`expression`] is the grammar of row expressions.
 
+pub mod array;
 pub mod calendar;
 pub mod expression;
 pub mod matching;

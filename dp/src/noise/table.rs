@@ -59,7 +59,7 @@ impl Table {
         let next = self.cells.get((word >> self.shift) as usize + 1);
         let end = next.map_or(self.thresholds.len(), |cell| (*cell as u32 & !SEARCH_FLAG) as usize);
         let below = below as usize;
-        let inside = self.thresholds.get(below..end).unwrap_or_default();
+        let inside = &self.thresholds[below..end];
         let mut reached = inside.partition_point(|t| prefix(*t) < word);
         if inside.get(reached).is_some_and(|t| prefix(*t) == word) {
             let full = (0..3).fold(u128::from(word), |w, _| (w << 32) | u128::from(next_word()));
@@ -84,7 +84,7 @@ fn guide_bits(spread: f64) -> u32 {
 fn cells(thresholds: &[u128], bits: u32) -> Box<[u64]> {
     let mut below = 0;
     let cell = |number: u32| {
-        let rest = thresholds.get(below..).unwrap_or_default();
+        let rest = &thresholds[below..];
         let inside =
             rest.iter().take_while(|t| prefix(**t) >> (PREFIX_BITS - bits) == number).count();
         let (bound, flag) = match (inside, rest.first()) {

@@ -6,6 +6,7 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+pub use tributary_value::array::pixel_index;
 
 use tributary_job::spec::check_array;
 use tributary_job::spec::{DEFAULT_EMBEDDING_NORM, FeatureSpec, ImageShape, MAX_INPUTS};
@@ -105,13 +106,6 @@ impl fmt::Display for VectorCard {
         write!(f, "vectors of {} numbers", self.length)?;
         if self.encoder.is_empty() { Ok(()) } else { write!(f, " from {}", self.encoder) }
     }
-}
-
-/// Returns the number in `p0`, `p1` and so on, the columns in which jobs up to release 0.6.0 read a folder's pictures.
-#[must_use]
-pub fn pixel_index(column: &str) -> Option<usize> {
-    let digits = column.strip_prefix('p')?;
-    digits.parse().ok().filter(|index: &usize| index.to_string() == digits)
 }
 
 /// Returns the feature that reads the pixels of pictures, whose first column is `first_column`.

@@ -15,7 +15,7 @@ use tributary_job::{JobSpec, WrittenJob, json};
 const TABLE: &str = include_str!("../../../simulations/scenarios/toy-job.toml");
 const GROUPS: &str = include_str!("../../../simulations/scenarios/states-job.toml");
 const ENCODER: &str = include_str!("../../../simulations/scenarios/public/inventory-job.toml");
-const LANGUAGE: &str = include_str!("../src/family/transformers/llama-8b.toml");
+const LANGUAGE: &str = include_str!("../../job-spec/src/family/transformers/llama-8b.toml");
 const PRETRAINED: &str =
     include_str!("../../../agency-node/node/src/commands/setup/doctor/tuning.toml");
 const PICTURES: &str =
@@ -44,8 +44,8 @@ const JOBS: [(&str, &str, &str); 19] = [
         "model.image = { channels = 1, height = 8, width = 8 }\n\
          data.features = [{ kind = 'block', prefix = 'p', count = 64, min = 0, max = 255 }]",
     ),
-    ("network", include_str!("../src/family/graph/samples/digits-cnn.toml"), ""),
-    ("own-loss", include_str!("../src/family/graph/samples/own-loss.toml"), ""),
+    ("network", include_str!("../../job-spec/src/family/graph/samples/digits-cnn.toml"), ""),
+    ("own-loss", include_str!("../../job-spec/src/family/graph/samples/own-loss.toml"), ""),
     ("pretrained", PRETRAINED, "passes = 'auto'\ndata.text.column = 't'"),
     ("language", LANGUAGE, "model.lora.rank = 1"),
     ("three-passes", LANGUAGE, "passes = 3\nmodel.lora.rank = 1\ndata.text.context = 256"),

@@ -177,7 +177,7 @@ class Folders(unittest.TestCase):
 
     def test_the_programs_know_the_same_documents(self):
         self.assertIn(f'"{output.CACHE}"', (ROOT / "agency-node/node-daemon/src/datasets/converted.rs").read_text())
-        self.assertIn(f'"{EXTENSIONS}"', (ROOT / "agency-node/data/src/source/format/folder/markup.rs").read_text())
+        self.assertIn(f'"{EXTENSIONS}"', (ROOT / "agency-node/formats/src/reader/format/folder/markup.rs").read_text())
 
     def test_python_converts_only_folders_of_documents(self):
         self.write({"a.txt": b"a"})

@@ -48,7 +48,7 @@ def labels_by_agency(**arguments):
 
 class Checks(unittest.TestCase):
     def test_the_algorithms_are_the_presets_of_the_programs(self):
-        presets = tomllib.loads((ROOT / "proto/job/src/spec/training/algorithms.toml").read_text())
+        presets = tomllib.loads((ROOT / "proto/job-spec/src/spec/training/algorithms.toml").read_text())
         self.assertEqual(set(presets), set(ALGORITHMS))
 
     def test_a_mistake_is_refused_before_anything_is_read_or_written(self):

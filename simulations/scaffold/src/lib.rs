@@ -30,8 +30,8 @@ use tributary_federation::tables::user_tables::{
 };
 use tributary_hub_client::{HubError, is_encoder};
 use tributary_messages::events;
+use tributary_pinning::published_picture_size;
 use tributary_process::shell::quoted;
-use tributary_scenario_loader::pretrained::published_picture_size;
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_settings::edit;
 use tributary_value::terminal::printable;
@@ -43,10 +43,6 @@ pub use self::targets::read_codes;
 
 /// The file beside the job that lists the decisions.
 const DECISIONS_FILE: &str = "decisions.json";
-
-/// The top-level keys that `--set` and `--unset` change in the scenario. All others belong to the job.
-const SCENARIO_KEYS: [&str; 8] =
-    ["seed", "partition", "tables", "participation", "faults", "attacks", "defence", "defense"];
 
 /// The result of `tributary new`.
 #[derive(Debug)]
@@ -80,12 +76,13 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     }
     let earlier = stage::open_base(options)?;
     let mut job_options = options.for_job();
-    job_options.codes = options.codes.as_deref().map(read_codes).transpose()?.unwrap_or_default();
+    job_options.codes =
+        options.draft.codes.as_deref().map(read_codes).transpose()?.unwrap_or_default();
     let ListOptions { list_format, empty_means_none } = &options.lists;
     job_options.lists =
         ListAnswers::parse(list_format, empty_means_none).map_err(SimulationError::Settings)?;
     // Loading the scenario below reports a base model that is not available.
-    job_options.tuning.is_encoder = match options.base.as_deref().map(is_encoder) {
+    job_options.tuning.is_encoder = match options.draft.base.as_deref().map(is_encoder) {
         Some(Err(error @ HubError::Unsupported { .. })) => {
             return Err(SimulationError::Settings(error.to_string()));
         }
@@ -95,7 +92,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         Some(base) => stage::draft(options, &job_options, &base, ask)?,
         None => draft(options, &job_options, ask)?,
     };
-    let is_classifier = options.base.is_some() && is_classifier(&job_options);
+    let is_classifier = options.draft.base.is_some() && is_classifier(&job_options);
     events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
 
     make_folder(&out)?;
@@ -114,8 +111,13 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     write_file(&job, job_text.as_bytes())?;
     write_file(&scenario, text.as_bytes())?;
     let checked = Scenario::load(&scenario).and_then(|loaded| {
-        if let Some(hours) = options.hours {
-            drafted.decisions.push(hours::fit_job(&loaded, &job_text, &options.settings, hours)?);
+        if let Some(hours) = options.changes.hours {
+            drafted.decisions.push(hours::fit_job(
+                &loaded,
+                &job_text,
+                &options.changes.settings,
+                hours,
+            )?);
         }
         Ok(())
     });
@@ -149,10 +151,11 @@ fn with_settings(
     is_scenario: bool,
 ) -> Result<String, SimulationError> {
     let applies =
-        |key: &str| SCENARIO_KEYS.contains(&key.split('.').next().unwrap_or(key)) == is_scenario;
+        |key: &str| Scenario::owns_key(key.split('.').next().unwrap_or(key)) == is_scenario;
     let changed: Vec<_> =
-        options.settings.iter().filter(|one| applies(&one.key)).cloned().collect();
-    let removed: Vec<_> = options.unset.iter().filter(|key| applies(key)).cloned().collect();
+        options.changes.settings.iter().filter(|one| applies(&one.key)).cloned().collect();
+    let removed: Vec<_> =
+        options.changes.unset.iter().filter(|key| applies(key)).cloned().collect();
     edit::apply(text, &changed, &removed)
         .map_err(|error| SimulationError::Settings(error.to_string()))
 }
@@ -180,18 +183,18 @@ fn draft(
     job: &JobOptions,
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
-    let is_tuning = options.base.is_some() && !is_classifier(job);
+    let is_tuning = options.draft.base.is_some() && !is_classifier(job);
     let (completed, units) = with_table_defaults(options, job);
     let (mut answered, mut recognised) = (job.clone(), None);
     let contents = with_source(&completed, job, &NumberColumns::every(), |mut source| {
-        if options.network.is_none() && !is_tuning {
+        if options.draft.network.is_none() && !is_tuning {
             answered.lists = source.survey_lists(ask)?;
             if answered.lists != job.lists {
                 return Ok(None);
             }
         }
         let source = &source;
-        let mut contents = match (&options.network, &options.base) {
+        let mut contents = match (&options.draft.network, &options.draft.base) {
             (Some(model), _) => network::draft(source, model),
             (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
             (None, Some(_)) => tuning::draft(source),
@@ -232,13 +235,14 @@ pub fn describe(options: &Options) -> Result<String, SimulationError> {
 fn with_table_defaults(options: &Options, job: &JobOptions) -> (Options, Vec<Decision>) {
     let (mut tables, units) = options.tables.clone().or_timedeltas_in_days(&[&options.table]);
     if tables.describe(&options.table).is_ok_and(|found| found.format == Format::Images) {
-        let encoder = options.base.as_deref().filter(|_| job.tuning.is_encoder);
+        let encoder = options.draft.base.as_deref().filter(|_| job.tuning.is_encoder);
         if let Some(published) = encoder.and_then(published_picture_size) {
             tables.picture_reader = PictureReader::Encoder(published);
         } else if options.describe {
             tables.picture_reader = PictureReader::Network;
         }
-        tables = tables.or_picture(options.network.as_deref().and_then(network::picture_size));
+        tables =
+            tables.or_picture(options.draft.network.as_deref().and_then(network::picture_size));
     }
     (Options { tables, ..options.clone() }, units)
 }
@@ -273,14 +277,14 @@ impl DraftContents {
                 format!(
                     "predicts {} with {}",
                     draft.target.name(&draft.column),
-                    source.options.base.as_ref().unwrap_or(&draft.base)
+                    source.options.draft.base.as_ref().unwrap_or(&draft.base)
                 ),
                 &draft.settings,
             ),
             Task::Stage(draft) => (format!("trains {} further", draft.base), &draft.settings),
             Task::Network(draft) => ("trains your network".to_owned(), &draft.settings),
             Task::Tuning(draft) => (
-                format!("tunes {}", source.options.base.as_ref().unwrap_or(&draft.base)),
+                format!("tunes {}", source.options.draft.base.as_ref().unwrap_or(&draft.base)),
                 &draft.settings,
             ),
         };

@@ -102,7 +102,7 @@ pub(super) fn propose(
 ) -> Result<TrainingProposal, SimulationError> {
     // A subfolder named `None` is a class, and no missing value.
     let mut strings = source.options.strings.clone();
-    strings.extend(source.file.has_file_per_row().then(|| LABEL.to_owned()));
+    strings.extend(source.file.has_file_per_record().then(|| LABEL.to_owned()));
     let unread_dates = find_unread_dates(source, options, columns)?;
     let mut options = options.clone();
     options.ignore.extend(unread_dates.iter().map(|(name, _)| name.clone()));
@@ -114,7 +114,7 @@ pub(super) fn propose(
         code_counts: &source.targets.counts,
         code_inputs: &source.targets.inputs,
         mapping: source.file.mapping(),
-        epsilon: source.options.epsilon.0,
+        epsilon: source.options.draft.epsilon.unwrap_or_default().0,
         // The first model family is boosted trees.
         is_for_trees: source.family() == FAMILIES[0],
     };

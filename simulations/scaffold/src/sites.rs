@@ -6,7 +6,7 @@ use tributary_drafting::{Decision, Topic};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::partition::site_names::{agency_names, short_name};
 use tributary_federation::tables::text_table::TextTable;
-use tributary_federation::tables::user_tables::TableFile;
+use tributary_federation::tables::user_tables::LocalRecords;
 use tributary_profile::counts::Column;
 
 /// Maximum number of agencies that are created from a site column.
@@ -42,7 +42,7 @@ pub(super) fn numbered_agencies(rows: u64) -> Vec<String> {
 impl Sites {
     /// Lists the values of a site column. Spellings that differ only in case are separate sites if at least two of them
     /// have enough rows for an agency. Otherwise the rare ones are taken for misspellings.
-    pub(super) fn read(file: &TableFile, column: &Column) -> Result<Self, SimulationError> {
+    pub(super) fn read(file: &LocalRecords, column: &Column) -> Result<Self, SimulationError> {
         let (rows_by_spelling, mut sites) = (count_spellings(file, column)?, Vec::new());
         for value in column.values() {
             let site = |text: &String| {
@@ -137,7 +137,7 @@ impl Sites {
 
 /// Counts the rows of each spelling of the values that have several. The table is read only if there is such a value.
 fn count_spellings(
-    file: &TableFile,
+    file: &LocalRecords,
     column: &Column,
 ) -> Result<HashMap<Vec<u8>, u64>, SimulationError> {
     let ambiguous = column.values().filter(|value| !value.spellings.is_empty());

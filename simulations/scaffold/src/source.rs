@@ -13,7 +13,7 @@ use tributary_drafting::{
 };
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_federation::tables::user_tables::TableFile;
+use tributary_federation::tables::user_tables::LocalRecords;
 use tributary_job::spec::ImageShape;
 use tributary_profile::counts::{Column, Columns, ColumnsBuilder};
 use tributary_profile::training::{TextSample, TrainingProposal};
@@ -29,7 +29,7 @@ pub(super) const CARD_OWNER: &str = "the card";
 /// A table from which a job is drafted.
 pub(super) struct Source<'a> {
     pub options: &'a Options,
-    pub file: &'a TableFile,
+    pub file: &'a LocalRecords,
     /// The card beside the table. It is empty if there is none.
     pub card: Codebook,
     /// The readable columns, spelled as on the card, so that the job names them as one from real agencies does. Of a
@@ -58,12 +58,12 @@ impl<'a> Source<'a> {
     pub fn new(
         options: &'a Options,
         job: JobOptions,
-        file: &'a TableFile,
+        file: &'a LocalRecords,
     ) -> Result<Self, SimulationError> {
         let table = TextTable::open(file)?;
         let mut card = file.card().map(|found| found.codebook.clone()).unwrap_or_default();
-        file.describe_pictures(&mut card);
-        if file.pattern().is_some_and(|pattern| pattern.has(PERSON)) {
+        file.add_pictures_to(&mut card);
+        if file.read_options().part.pattern.is_some_and(|pattern| pattern.has(PERSON)) {
             card.person = Some(PERSON.to_owned());
         }
         let mut names = table.names().to_vec();
@@ -178,7 +178,7 @@ impl<'a> Source<'a> {
         } else {
             default_family(&self.resolved)
         };
-        self.options.family.as_deref().unwrap_or(default)
+        self.options.draft.family.as_deref().unwrap_or(default)
     }
 
     /// Counts the values of `table`, whose columns are `names`.
@@ -285,7 +285,7 @@ impl<'a> Source<'a> {
         hints.decisions.extend_from_slice(&self.targets.decisions);
         hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());
-        hints.decisions.extend(self.file.pattern().map(|pattern| {
+        hints.decisions.extend(self.file.read_options().part.pattern.map(|pattern| {
             let text = format!("The folder's records are in the files that match '{pattern}'.");
             Decision::about_job(Topic::Rows, &text).with_option("--pattern", &pattern.to_string())
         }));
@@ -304,7 +304,7 @@ impl<'a> Source<'a> {
             dataset: dataset_name(self.options),
             agencies,
             records: columns.rows,
-            epsilon: self.options.epsilon.0,
+            epsilon: self.options.draft.epsilon.unwrap_or_default().0,
             delta: default_delta(columns.rows),
             family: self.family().to_owned(),
         };
@@ -342,7 +342,7 @@ fn picture_note(ImageShape { height, width, channels }: ImageShape) -> Decision 
 
 /// Returns the distinct header names that the reader cannot select, because they are duplicated or have an unsupported
 /// type.
-fn unreadable_columns(file: &TableFile, readable: &[String]) -> Vec<String> {
+fn unreadable_columns(file: &LocalRecords, readable: &[String]) -> Vec<String> {
     let mut names = file.open().ok().and_then(|table| table.names()).unwrap_or_default();
     let mut known: HashSet<String> = readable.iter().cloned().collect();
     known.extend(file.picture().map(|_| PICTURE.to_owned()));

@@ -44,7 +44,7 @@ pub fn scenario_text(
     skips_unlisted_labels: bool,
 ) -> Result<String, SimulationError> {
     let mut tables = tables.clone();
-    tables.pattern = tables.describe(table)?.pattern;
+    tables.options.file.pattern = tables.describe(table)?.pattern;
     let table = toml::Value::from(relative(&absolute(table)?, &absolute(out)?));
     let mut text = format!(
         "# `tributary run scenario.toml --out results` trains the job with these records.\njob = \"job.toml\"\nseed = \

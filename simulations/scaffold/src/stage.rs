@@ -15,7 +15,7 @@ use crate::{DraftContents, Options, labels, tuning, with_source};
 
 /// Opens the base, if it is the model of an earlier job. An evaluation decides for itself how that model reads a table.
 pub(super) fn open_base(options: &Options) -> Result<Option<BaseRelease>, SimulationError> {
-    let Some(base) = options.base.as_ref().filter(|_| !options.is_evaluation) else {
+    let Some(base) = options.draft.base.as_ref().filter(|_| !options.is_evaluation) else {
         return Ok(None);
     };
     BaseRelease::open(Path::new(base))

@@ -10,7 +10,7 @@ use tributary_data::source::{Row, column_key};
 use tributary_decisions::{Ask, Code, CodeList, Decision, JobOptions, ListAnswers, Reading, Topic};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_federation::tables::user_tables::{NumberColumns, TableFile, TableFormat};
+use tributary_federation::tables::user_tables::{LocalRecords, NumberColumns, TableFormat};
 use tributary_job::spec::CodeSet;
 use tributary_profile::training::{CodeCounts, TargetFacts, listed_values, may_be_grouped_codes};
 use tributary_value::matching::is_missing;
@@ -72,7 +72,7 @@ impl TargetSurvey {
     /// # Errors
     /// If the table cannot be read.
     pub fn read(
-        file: &TableFile,
+        file: &LocalRecords,
         columns: &[String],
         card: &Codebook,
         options: &JobOptions,
@@ -243,7 +243,7 @@ impl TargetSurvey {
 
 /// Refuses a column whose cells could be lists of codes as well as large numbers.
 fn refuse_grouped_codes(
-    file: &TableFile,
+    file: &LocalRecords,
     names: &[&str],
     options: &JobOptions,
 ) -> Result<(), SimulationError> {
@@ -282,7 +282,7 @@ pub(super) fn rules_for_empty_lists(answers: &ListAnswers) -> toml::Table {
 
 /// Returns those of the columns that have a possible list in their first rows.
 fn find_possible_lists<'a>(
-    file: &TableFile,
+    file: &LocalRecords,
     names: &[&'a str],
 ) -> Result<Vec<&'a str>, SimulationError> {
     let (mut table, mut has_list) =

@@ -1,7 +1,6 @@
-//! Reads and checks scenario files and the jobs that they name, and resolves the names of pretrained models.
+//! Reads and checks scenario files and the jobs that they name.
 //!
 //! This crate must not run a federation or loop over records: it is compiled with little optimisation.
 
 pub mod keys;
-pub mod pretrained;
 pub mod scenario;

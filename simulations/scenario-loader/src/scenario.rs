@@ -27,10 +27,11 @@ use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, User
 use tributary_job::spec::{DataSpec, SpecError};
 use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::{note, warning};
+use tributary_pinning::ResolvedJob;
 use tributary_process::shell::quoted;
+use tributary_settings::keys_of;
 
 use crate::keys::{find_sweep_key, misplaced_job_key_advice};
-use crate::pretrained::{self, ResolvedJob};
 
 /// A checked scenario.
 #[derive(Debug, Clone, PartialEq)]
@@ -86,7 +87,10 @@ impl DataSource {
             }
             Self::Partition(partition) => {
                 vec![
-                    find_identifier(&partition.table, partition.format.pattern.as_ref());
+                    find_identifier(
+                        &partition.table,
+                        partition.format.options.file.pattern.as_ref()
+                    );
                     job.agencies.len()
                 ]
             }
@@ -173,6 +177,11 @@ struct ScenarioFile {
 }
 
 impl Scenario {
+    /// Returns whether a top-level key is a scenario's. `data` and `agencies`, which a job has too, count as the job's.
+    pub fn owns_key(key: &str) -> bool {
+        keys_of::<ScenarioFile>().contains(&key) && !keys_of::<JobSpec>().contains(&key)
+    }
+
     /// Reads a scenario and the job it names.
     ///
     /// # Errors
@@ -285,7 +294,7 @@ impl Scenario {
         };
         let assets = assets.or(base_model_folder).or(assets_beside_table);
         if let Some(assets) = &assets {
-            pretrained::release::list_stages_of_assets(&mut job, assets).map_err(refuse)?;
+            tributary_pinning::list_stages_of_assets(&mut job, assets).map_err(refuse)?;
         }
         let (job, written) = (job.outline(), job);
         check_faults(&job, &file.faults).map_err(refuse)?;
@@ -463,17 +472,17 @@ pub fn load_job(path: &Path) -> Result<WrittenJob, SimulationError> {
 
 /// Like [`load_job`], but also returns the job's base model, if it has one.
 fn job_with_base(path: &Path) -> Result<(WrittenJob, Option<ResolvedJob>), SimulationError> {
-    let found = pretrained::find(path, &mut |text| note!("base_model", "{text}").emit())?;
+    let found = tributary_pinning::find(path, &mut |text| note!("base_model", "{text}").emit())?;
     let text = found.as_ref().map_or_else(|| read_text(path), |found| Ok(found.text.clone()))?;
     let mut job = WrittenJob::from_toml(&text)
         .and_then(|job| job.outline().check_person_column(column_key).map(|()| job))
         .map_err(|e| SimulationError::Job { path: path.to_owned(), problem: e.to_string() })?;
     if let Some(ResolvedJob { release: Some(release), .. }) = &found {
         job.inherit_split_from(Some(&release.description.data));
-        pretrained::release::check_inputs(release, &job.data)
+        tributary_pinning::check_inputs(release, &job.data)
             .map_err(|problem| SimulationError::Job { path: path.to_owned(), problem })?;
     } else if job.from_job.is_none() {
-        pretrained::network::resolve_tensors(&mut job, path)
+        tributary_pinning::resolve_tensors(&mut job, path)
             .map_err(|problem| SimulationError::Job { path: path.to_owned(), problem })?;
     }
     Ok((job, found))

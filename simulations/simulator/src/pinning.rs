@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use tributary_job::JobSpec;
 use tributary_messages::{note, warning};
 use tributary_model_files::adapted::is_adapted;
-use tributary_scenario_loader::pretrained::{self, ResolvedJob};
+use tributary_pinning::ResolvedJob;
 
 /// Returns the text of a job file with its base model pinned.
 ///
@@ -34,7 +34,7 @@ pub(crate) fn run(job: &Path, out: &Path) -> Result<()> {
 }
 
 fn resolve(job: &Path) -> Result<ResolvedJob> {
-    let pinned = pretrained::find(job, &mut |text| note!("base_model", "{text}").emit())?;
+    let pinned = tributary_pinning::find(job, &mut |text| note!("base_model", "{text}").emit())?;
     let pinned = pinned.with_context(|| {
         format!("{} names no base model: there is nothing to pin", job.display())
     })?;

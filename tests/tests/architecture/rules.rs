@@ -65,8 +65,22 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "agencies and the aggregator must read cards and studies alike, without a file or service",
     ),
     (
+        "tributary-job-spec",
+        &[
+            "tributary-analysis-rounds",
+            "tributary-query",
+            "tributary-settings",
+            "tributary-value",
+            "tributary-secagg",
+            "tributary-ledger",
+            "tributary-dp",
+        ],
+        "what a job asks for must be reviewable without what its rounds compute",
+    ),
+    (
         "tributary-job",
         &[
+            "tributary-job-spec",
             "tributary-analysis-rounds",
             "tributary-query",
             "tributary-settings",
@@ -137,8 +151,19 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "TLS only carries frames: it is independent of jobs and of the protocol's security",
     ),
     (
+        "tributary-formats",
+        &["tributary-settings", "tributary-value"],
+        "reading a file format needs no job, card or mapping",
+    ),
+    (
         "tributary-data",
-        &["tributary-settings", "tributary-value", "tributary-catalogue", "tributary-job"],
+        &[
+            "tributary-formats",
+            "tributary-settings",
+            "tributary-value",
+            "tributary-catalogue",
+            "tributary-job",
+        ],
         "datasets are independent of trainers, and this crate must be unable to send records",
     ),
     (
@@ -155,6 +180,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-drafting",
         &[
+            "tributary-arguments",
             "tributary-decisions",
             "tributary-catalogue",
             "tributary-job",
@@ -335,6 +361,11 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "the simulated federation neither loads scenarios nor downloads files",
     ),
     (
+        "tributary-pinning",
+        &["tributary-scenario-loader"],
+        "real jobs pin their base models too, and have no scenario",
+    ),
+    (
         "tributary-scenario-loader",
         &["tributary-model-assessment", "tributary-results"],
         "scenarios are loaded before training, so the loader needs no evaluation or reporting",
@@ -397,6 +428,7 @@ const TRAINER: &[&str] = &["tributary-torch"];
 
 /// Everything below `agency-node/`.
 const AGENCY: &[&str] = &[
+    "tributary-formats",
     "tributary-data",
     "tributary-profile",
     "tributary-convert",
@@ -411,6 +443,7 @@ const AGENCY: &[&str] = &[
 /// The libraries of the simulator, which may use both agency and aggregator crates.
 const SIMULATOR: &[&str] = &[
     "tributary-federation",
+    "tributary-pinning",
     "tributary-scenario-loader",
     "tributary-model-assessment",
     "tributary-results",
@@ -452,7 +485,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     ("sqlparser", &["tributary-sql"], "agencies receive compiled queries, never SQL text"),
     (
         "parquet",
-        &["tributary-data", "tributary-convert", "tributary-sweep"],
+        &["tributary-formats", "tributary-convert", "tributary-sweep"],
         "one crate reads records, whatever their format; one writes converted tables, and simulations write results",
     ),
     (

@@ -11,7 +11,7 @@ const MAX_LINES: usize = 800;
 /// put them in order, and compute a node's contribution.
 const RELEASE_KIND_FOLDERS: [&str; 3] = [
     "proto/job/src/round_kinds/",
-    "proto/job/src/spec/schedule/",
+    "proto/job-spec/src/spec/schedule/",
     "agency-node/engine/src/contribution/",
 ];
 
@@ -181,4 +181,23 @@ fn operation_variant_is_detected_but_other_items_are_not() {
         [2]
     );
     assert_eq!(lines_naming_an_operation("Operation::ALL; Operation::named(x)").count(), 0);
+}
+
+/// A crate of this size has several subjects, and every change to it compiles all of them again.
+#[test]
+fn no_crate_has_more_than_24_000_lines_of_code() {
+    let root = tributary_tests::root();
+    let mut sizes = std::collections::BTreeMap::<String, usize>::new();
+    for path in files(&root, "rs") {
+        let name = path.strip_prefix(&root).unwrap().display().to_string();
+        let Some((package, file)) = name.split_once("/src/") else { continue };
+        if !file.contains("tests") {
+            let code = super::cycles::production_code(&std::fs::read_to_string(&path).unwrap());
+            *sizes.entry(package.to_owned()).or_default() +=
+                code.lines().filter(|line| !line.trim().is_empty()).count();
+        }
+    }
+    assert!(sizes["proto/job"] > 1000, "{sizes:?}");
+    sizes.retain(|_, lines| *lines > 24_000);
+    assert!(sizes.is_empty(), "split these crates by subject: {sizes:?}");
 }

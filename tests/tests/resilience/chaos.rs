@@ -19,9 +19,9 @@ fn run_chaos(options: &[&str]) -> Value {
     for program in [Program::AgencyNode, Program::Simulate] {
         assert_eq!(binaries::path(program).parent(), aggregator.parent());
     }
-    let mut chaos = Command::new(binaries::path(Program::Xtask));
+    let mut chaos = Command::new(env!("CARGO_BIN_EXE_chaos"));
     chaos.current_dir(tributary_tests::root());
-    chaos.arg("chaos").args(options).arg("--binaries");
+    chaos.args(options).arg("--binaries");
     chaos.arg(aggregator.parent().unwrap()).arg("--out").arg(&out);
     call_within(&mut chaos, Duration::from_secs(900)).ok();
     serde_json::from_str(&std::fs::read_to_string(out.join("summary.json")).unwrap()).unwrap()

@@ -25,7 +25,7 @@ use self::space::Space;
 use self::suites::{Part, Suite, Suites};
 use self::timings::Timings;
 use crate::support::repo::Repo;
-use crate::support::{interrupt, ui};
+use crate::support::{command, interrupt, ui};
 
 /// Options of `cargo xtask test`.
 #[derive(Debug, Default, Args)]
@@ -56,6 +56,15 @@ pub fn run_pytorch_parts(repo: &Repo) -> Result<()> {
     let parts = Suites::load(repo.root())?.parts.into_iter();
     let parts = parts.filter(|part| part.tools.contains(&tools::Tool::Pytorch));
     run(repo, &TestArgs { parts: parts.map(|part| part.name).collect(), ..TestArgs::default() })
+}
+
+/// Runs the chaos suite of `tests/chaos` with these options.
+pub fn run_chaos(repo: &Repo, options: &[String]) -> Result<()> {
+    if options.iter().any(|option| option.starts_with("--aggregators")) {
+        crate::setup::apt::install_s3_server(repo.root());
+    }
+    let mut chaos = command::cargo(repo, ["run", "--locked", "--bin", "chaos", "--"]);
+    command::run_in_terminal(chaos.args(options))
 }
 
 /// Runs what the options select, which by default is the core suite.

@@ -8,8 +8,8 @@ use tributary_launcher::{Federation, JobStatus, State};
 
 use super::DemoContext;
 use super::crash_schedule::{Action, CrashPlan};
-use crate::support::watch::StallDetector;
 use crate::support::{interrupt, ui};
+use tributary_launcher::StallDetector;
 
 /// Interval at which the aggregator is polled.
 const POLL: Duration = Duration::from_millis(150);

@@ -4,6 +4,5 @@ pub mod command;
 pub mod machine;
 pub mod repo;
 pub mod ui;
-pub mod watch;
 
 pub use tributary_launcher::interrupt;

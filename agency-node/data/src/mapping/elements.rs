@@ -2,7 +2,7 @@
 
 use super::missing::MissingCodes;
 use super::rule::Rule;
-use crate::source::format::parquet::widen_f32;
+use crate::source::widen_f32;
 use crate::source::{Cell, Number, Row};
 
 /// Returns the shape and elements of a cell. A text with up to two numbers may be a band such as `[90, 99]`, so it is an

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::FileSettings;
 use super::identities::KeyRule;
 use super::sql_settings::SqlSettings;
 use crate::source::column_format::ColumnFormat;
-use crate::source::{ColumnType, Field, Format, Positions, Quoting, Shape, TextRule, Timedeltas};
+use crate::source::{ColumnType, Positions, Quoting, TextRule};
 
 /// A mapping file.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -16,7 +17,7 @@ use crate::source::{ColumnType, Field, Format, Positions, Quoting, Shape, TextRu
 pub(super) struct Fields {
     /// The format of the data file.
     #[serde(default)]
-    pub file: File,
+    pub file: FileSettings,
     /// The settings under which a database evaluates the dataset's SQL statement.
     #[serde(default)]
     pub database: SqlSettings,
@@ -44,61 +45,6 @@ pub(super) struct Fields {
     /// checks list them, but do not fail.
     #[serde(default)]
     pub accepted_misfits: Vec<String>,
-}
-
-/// The format of the data file.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct File {
-    /// The file format, if the file name does not indicate it.
-    pub format: Option<Format>,
-    /// The delimiter of a CSV file; detected from the header if left out.
-    pub delimiter: Option<char>,
-    /// The text encoding, such as `windows-1252`, if the file is not UTF-8 and has no byte order mark.
-    pub encoding: Option<String>,
-    /// The time zone, such as `America/New_York`, to which timestamps with a UTC offset are converted. If left out, it is the
-    /// one under `database`, and UTC for a file.
-    pub timezone: Option<String>,
-    /// The unit of a Parquet file's time spans, such as pandas' `timedelta64`: `card` for each column's `unit` on the dataset
-    /// card, `days`, or `stored` for the seconds, milliseconds, microseconds or nanoseconds that the file has. A new registration
-    /// gets `card`.
-    pub timedeltas: Option<Timedeltas>,
-    /// The name of the worksheet to read, if an Excel workbook has several worksheets.
-    pub sheet: Option<String>,
-    /// The name of the file to read, if a zip archive contains several data files.
-    pub member: Option<String>,
-    /// The name and position of each field of a fixed-width text file.
-    pub layout: Option<Vec<Field>>,
-    /// Number of lines (in a worksheet, rows) to skip before the header. For fixed-width text, the number of lines to
-    /// skip before the first record.
-    pub lines_above: Option<usize>,
-    /// Whether the positions of `layout` count `characters` or `bytes`; inferred at registration if left out.
-    pub positions: Option<Positions>,
-    /// The rows to skip because they are not records, such as `"ward=Total"`: a comma-separated list of `COLUMN=TEXT`,
-    /// `totals`, `notes` and `headers`. Adding `no-others` confirms that all other rows are
-    /// records, and `"none"` that all rows are.
-    pub skip_rows: Option<String>,
-    /// The files of a folder that hold its records, such as `"{person}/*.pdf"`, `"*/{label}/*.png !*.json"` or `"*.jsonl"`.
-    /// Registration proposes and stores it, unless the folder is stated to hold texts or pictures.
-    pub pattern: Option<String>,
-    /// States that equal rows in a folder's parts, and equal texts or pictures in its files, are separate records. They are
-    /// then not reported as copies.
-    #[serde(default)]
-    pub equal_records_are_separate: bool,
-    /// States that identifiers which differ in case, leading zeros, commas between thousands or a final `.0` name different
-    /// persons or records. `dataset key --exact-identifiers` sets it, and a later mapping without it keeps it. It cannot change once
-    /// a job has read the dataset in periods.
-    pub exact_identifiers: Option<bool>,
-    /// The quoting convention of a CSV file; inferred at registration if left out.
-    pub quoting: Option<Quoting>,
-    /// The column names of a dataset that is a folder of Parquet files. By default, a column is included if, at
-    /// registration, the files that have it hold more than half of all rows.
-    pub columns: Option<Vec<String>>,
-    /// With `false`, registration infers no decimal marks, date patterns or boolean spellings: only declared ones
-    /// apply.
-    pub infer_formats: Option<bool>,
-    /// The size and number of colour channels to which the images of a folder are converted.
-    pub picture: Option<Shape>,
 }
 
 /// The file format that was detected at registration.

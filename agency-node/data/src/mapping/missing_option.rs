@@ -4,7 +4,7 @@
 
 use std::convert::Infallible;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::Deserialize;
 
 /// One use of `--missing`, as entries of a mapping's `missing`. A settings file gives each entry on its own.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -49,14 +49,6 @@ impl MissingOption {
     /// Returns the entries of all `options`.
     pub fn entries(options: &[Self]) -> Vec<String> {
         options.iter().flat_map(|option| option.0.clone()).collect()
-    }
-
-    /// Serialises `options` as one list of entries.
-    ///
-    /// # Errors
-    /// Those of the serialiser.
-    pub fn serialize_all<S: Serializer>(options: &[Self], to: S) -> Result<S::Ok, S::Error> {
-        Self::entries(options).serialize(to)
     }
 }
 

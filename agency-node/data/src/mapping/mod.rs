@@ -12,6 +12,7 @@ mod declared;
 mod elements;
 mod expression;
 mod fields;
+mod file_settings;
 pub mod identities;
 mod missing;
 mod missing_option;
@@ -40,6 +41,7 @@ pub use self::card_rules::CardRules;
 use self::expression::Expression;
 pub use self::fields::Unmapped;
 use self::fields::{DetectedFormat, DetectedPart, Fields};
+pub use self::file_settings::{FileSettings, FormatOptions};
 use self::missing::MissingCodes;
 pub use self::missing_option::MissingOption;
 use self::rule::Rule;
@@ -49,8 +51,8 @@ pub use crate::error::MappingError;
 use crate::source::column_format::ColumnFormat;
 use crate::source::non_records::ListedValues;
 use crate::source::{
-    Appearance, ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape,
-    SpanUnits, Timedeltas, Zone, column_key,
+    Appearance, ColumnTypes, CsvDialect, Format, Part, Quoting, ReadOptions, Shape, SpanUnits,
+    Timedeltas, Zone, column_key,
 };
 use tributary_value::matching::fold;
 
@@ -80,6 +82,8 @@ pub struct Mapping {
     timedeltas: Option<Timedeltas>,
     stated_sql_settings: SqlSettings,
     image_shape: Option<Shape>,
+    /// The format that `[file]` states for all columns. Detection turns it into `column_formats`.
+    stated_format: ColumnFormat,
     column_formats: BTreeMap<String, ColumnFormat>,
     unmapped: Unmapped,
     missing: MissingCodes,
@@ -103,6 +107,11 @@ impl Mapping {
         schemars::schema_for!(Fields)
     }
 
+    /// Returns the top-level keys of a mapping file.
+    pub fn keys() -> &'static [&'static str] {
+        tributary_settings::keys_of::<Fields>()
+    }
+
     /// Parses and validates a mapping.
     ///
     /// # Errors
@@ -122,21 +131,16 @@ impl Mapping {
             let problem = "a delimiter requires format = \"csv\"";
             return Err(MappingError::new("file.delimiter", problem));
         }
-        let layout = fields.file.layout.map(Layout::try_from).transpose();
-        let layout = layout.map_err(|problem| MappingError::new("file.layout", problem))?;
-        if layout.is_some() && fields.file.format.is_some_and(|f| f != Format::Fixed) {
+        if fields.file.layout.is_some() && fields.file.format.is_some_and(|f| f != Format::Fixed) {
             let problem = "a layout requires format = \"fixed\"";
             return Err(MappingError::new("file.layout", problem));
         }
-        let (sheet, member) = (fields.file.sheet, fields.file.member);
-        let skip_rows = fields.file.skip_rows.as_deref().map(str::parse).transpose();
-        let skip_rows =
-            skip_rows.map_err(|problem: String| MappingError::new("file.skip_rows", problem))?;
-        let (lines_above, positions) = (fields.file.lines_above, fields.file.positions);
-        let pattern = fields.file.pattern.as_deref().map(str::parse).transpose();
-        let pattern =
-            pattern.map_err(|problem: String| MappingError::new("file.pattern", problem))?;
-        let part = Part { sheet, member, layout, lines_above, positions, skip_rows, pattern };
+        if fields.file.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
+            return Err(MappingError::new("file.decimal", "must be \".\" or \",\""));
+        }
+        let part = fields.file.part();
+        let stated_format = fields.file.stated_format();
+        stated_format.check().map_err(|problem| MappingError::new("file", problem))?;
         if let Some(shape) = fields.file.picture {
             shape.check().map_err(|problem| MappingError::new("file.picture", problem))?;
         }
@@ -195,6 +199,7 @@ impl Mapping {
             timedeltas: fields.file.timedeltas,
             stated_sql_settings: fields.database,
             image_shape: fields.file.picture,
+            stated_format,
             column_formats: fields.written,
             unmapped: fields.unmapped,
             missing: MissingCodes::new(fields.missing),
@@ -393,6 +398,16 @@ impl Mapping {
     /// Returns the column formats declared under `[written]`.
     pub fn column_formats(&self) -> &BTreeMap<String, ColumnFormat> {
         &self.column_formats
+    }
+
+    /// Returns the decimal mark and the date pattern that `[file]` states for the whole file.
+    pub fn stated_format(&self) -> &ColumnFormat {
+        &self.stated_format
+    }
+
+    /// Returns whether jobs can read a column of this name.
+    pub fn offers(&self, column: &str) -> bool {
+        self.unmapped == Unmapped::Keep || self.rule(column).is_some()
     }
 
     /// Returns the source columns from which a job's column is derived.

@@ -3,8 +3,8 @@
 
 use tributary_value::matching::fold;
 
-use super::Mapping;
 use super::expression::Expression;
+use super::{Mapping, Unmapped};
 
 impl Mapping {
     /// Returns a column's missing-value codes if the mapping and the card do nothing to the column except rename it
@@ -22,6 +22,17 @@ impl Mapping {
         let card_rule = self.card_rules.rule(column);
         let markers = card_rule.map_or(Some(Vec::new()), |(_, rule)| rule.plain_markers())?;
         Some(self.missing.texts().iter().chain(rule_codes).cloned().chain(markers).collect())
+    }
+
+    /// Returns whether the mapping or the card changes a cell, hides a column or filters rows.
+    pub fn has_rules(&self) -> bool {
+        !self.column_formats.is_empty()
+            || !self.columns.is_empty()
+            || self.unmapped == Unmapped::Hide
+            || self.has_row_filter()
+            || self.has_time_zone()
+            || !self.card_rules.is_empty()
+            || !self.missing().is_empty()
     }
 
     /// Returns a copy of the mapping whose row filter accepts every row.

@@ -9,6 +9,7 @@ use tributary_job::query::{Column, QuerySpec};
 use tributary_job::spec::{DataSpec, FeatureSpec};
 
 use super::Records;
+use super::registration::stated::{covers, resolves};
 use crate::DataError;
 use crate::source::column_format::ColumnFormat;
 use crate::source::survey::{Expectation, Findings, Notation, Setting, survey, survey_expecting};
@@ -168,8 +169,16 @@ impl Records {
         let stored: BTreeMap<_, _> = self.mapping.declared_formats();
         let stored = |name: &str| stored.get(&column_key(name)).map(|(_, format)| format);
         let is_undeclared = |name: &str| stored(name).is_none() && self.mapping.infers_formats();
+        // Every column has the format that is stated for the whole file, so that says nothing about its cells.
+        let of_file = |name: &str| {
+            stored(name).filter(|format| {
+                **format != ColumnFormat::default() && *format == self.mapping.stated_format()
+            })
+        };
         let has_full_years = |name: &str| {
-            let pattern = stored(name).and_then(|format| format.date.as_deref());
+            let pattern = stored(name)
+                .filter(|_| of_file(name).is_none())
+                .and_then(|format| format.date.as_deref());
             pattern.is_some_and(|pattern| pattern.contains("YYYY") && pattern.contains(['/', '-']))
         };
         let mut changed = Vec::new();
@@ -194,15 +203,22 @@ impl Records {
             };
             let lost_century =
                 ambiguity.setting == Setting::FirstYear && has_full_years(&ambiguity.column);
-            if (is_change && is_undeclared(&ambiguity.column)) || lost_century {
+            let is_open = of_file(&ambiguity.column)
+                .map_or(is_undeclared(&ambiguity.column), |stated| {
+                    ambiguity.setting != Setting::FirstYear && !resolves(stated, ambiguity)
+                });
+            if (is_change && is_open) || lost_century {
                 changed.push(format!("{}: {}", ambiguity.column, ambiguity.problem));
             }
         }
         for (name, inferred) in found.column_formats.iter().filter(|(name, _)| is_selected(name)) {
             let is_implied_by_type =
                 found.optional.contains(name) && self.mapping.column_type(name).is_some();
-            let differs =
-                stored(name).map_or(is_undeclared(name), |stored| contradicts(inferred, stored));
+            let differs = stored(name)
+                .map_or(is_undeclared(name), |stored| contradicts(inferred, stored))
+                || of_file(name).is_some_and(|stated| {
+                    self.mapping.infers_formats() && !covers(stated, inferred)
+                });
             if differs && !is_implied_by_type {
                 changed.push(format!(
                     "{name}: the cells now imply the setting {}",
@@ -221,7 +237,7 @@ impl Records {
 }
 
 /// Whether an inferred format contradicts a stored one. `DD/MM/YYYY hh:mm` and `D/M/YYYY` agree.
-fn contradicts(inferred: &ColumnFormat, stored: &ColumnFormat) -> bool {
+pub(super) fn contradicts(inferred: &ColumnFormat, stored: &ColumnFormat) -> bool {
     // A date pattern is compared by its first field (day, month or year) and its separator.
     let order =
         |pattern: &str| (pattern.chars().next(), pattern.chars().find(|c| !c.is_alphabetic()));
@@ -299,6 +315,22 @@ mod tests {
         let found = records.format_changes(Extent::Full);
         assert_eq!(records.format_changes(Extent::FirstRows), found);
         found
+    }
+
+    #[test]
+    fn a_format_for_the_whole_file_hides_no_change_and_invents_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv");
+        let open = |mapping: &str| Records::new(path.clone(), Source::File, Some(mapping)).unwrap();
+        std::fs::write(&path, "x;day\n1;3/4/2024\n2;5/6/2024\n").unwrap();
+        let stated = "[file]\ndate = 'DD/MM/YYYY'\n";
+        let records = open(&(stated.to_owned() + &open(stated).register().unwrap().stored));
+        assert_eq!(records.format_changes(Extent::Full).changed, [""; 0]);
+        std::fs::write(&path, "x;day\n1,5;31/1/2024\n2,5;30/1/2024\n").unwrap();
+        assert_eq!(
+            records.format_changes(Extent::Full).changed,
+            ["x: the cells now imply the setting decimal = \",\""]
+        );
     }
 
     #[test]

@@ -7,10 +7,10 @@ use tributary_catalogue::PICTURE;
 use super::Records;
 use crate::DataError;
 use crate::mapping::MappedTable;
-use crate::source::format::folder::{find_copied_files, find_shared_rows, list_columns};
 use crate::source::{
     CopiedPair, Format, Inventory, PERSON, Table, TransactionLog, parquet_parts, table_files,
 };
+use crate::source::{find_copied_files, find_shared_rows, list_columns};
 
 impl Records {
     /// Accounts for every entry, if the records are a folder. The result must not leave the agency.

@@ -8,6 +8,8 @@
 mod changes;
 mod columns;
 mod folder;
+#[cfg(test)]
+mod format_tests;
 mod inspection;
 mod loading;
 mod non_records;
@@ -17,6 +19,8 @@ mod reading;
 mod registration;
 mod selected;
 mod units;
+mod unregistered;
+mod utf8;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -28,9 +32,10 @@ use tributary_catalogue::Codebook;
 pub use self::changes::{Extent, FormatChanges};
 pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
-pub use self::non_records::examine_rows;
+pub use self::pictures::{to_folder_shape, to_image_shape};
 pub use self::registration::{Registration, RegistrationError, detect_formats};
 pub use self::selected::SelectedRecords;
+pub use self::unregistered::Adjustments;
 use crate::mapping::identities::FirstMonths;
 use crate::mapping::{CardRules, MappedTable, Mapping, SqlSettings};
 use crate::query::pushdown::Database;
@@ -94,6 +99,8 @@ pub struct Records {
     omitted_files: BTreeSet<u64>,
     /// What a node remembers of the dataset's persons or records.
     first_months: Option<Arc<dyn FirstMonths>>,
+    /// How a table is read that no node has registered.
+    unregistered: Option<Box<ReadOptions>>,
 }
 
 impl Records {
@@ -113,7 +120,14 @@ impl Records {
         {
             *origin = configured;
         }
-        Ok(Self { path, source, mapping, omitted_files: BTreeSet::new(), first_months: None })
+        Ok(Self {
+            path,
+            source,
+            mapping,
+            omitted_files: BTreeSet::new(),
+            first_months: None,
+            unregistered: None,
+        })
     }
 
     /// Applies a dataset card to every read, in place of any earlier card.
@@ -252,7 +266,11 @@ impl Records {
         source::detected_part(&self.path, &self.read_options())
     }
 
-    fn read_options(&self) -> ReadOptions {
+    /// Returns the options with which the file is opened.
+    pub fn read_options(&self) -> ReadOptions {
+        if let Some(options) = &self.unregistered {
+            return (**options).clone();
+        }
         let mut options = ReadOptions {
             is_registered: true,
             trusts_table_range: false,
@@ -293,6 +311,11 @@ impl Records {
     /// Returns the mapping with which jobs read the table.
     pub fn mapping(&self) -> &Mapping {
         &self.mapping
+    }
+
+    /// Wraps an open table so that the mapping is applied to each row.
+    pub fn apply_mapping<'a>(&'a self, table: Box<dyn Table + 'a>) -> MappedTable<'a> {
+        MappedTable::new(table, &self.mapping)
     }
 
     /// Opens the raw table, without the mapping.

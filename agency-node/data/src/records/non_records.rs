@@ -17,7 +17,7 @@ use crate::source::{
 ///
 /// # Errors
 /// If the table cannot be read.
-pub fn examine_rows(
+pub(super) fn examine_rows(
     path: &Path,
     options: &ReadOptions,
     mapping: &Mapping,
@@ -27,6 +27,20 @@ pub fn examine_rows(
         if mapping.has_row_filter() { Box::new(MappedTable::new(table, mapping)) } else { table }
     };
     examine(path, options, &filter, depth)
+}
+
+/// Returns the warnings about rows that are read, but perhaps not as they were meant.
+pub(super) fn layout_warnings(
+    path: &Path,
+    options: &ReadOptions,
+    rows: &Examination,
+) -> Vec<String> {
+    let warnings = [
+        rows.merged_cells_warning(),
+        rows.skipped_records_warning(),
+        missing_key_warning(path, options),
+    ];
+    warnings.into_iter().flatten().collect()
 }
 
 /// Returns the message for the columns of [`Examination::uncalculated`], if there are any.

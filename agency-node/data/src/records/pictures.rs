@@ -19,7 +19,9 @@ impl Records {
     /// Returns the description of a column, if it holds a folder's pictures and no rule changes it.
     pub fn describe_pictures(&self, column: &str) -> Option<ArrayCard> {
         let is_plain = column == PICTURE && self.mapping.mapped_name(column).is_none();
-        self.picture_shape().filter(|_| is_plain).map(|shape| ArrayCard::of_pictures(shape.into()))
+        self.picture_shape()
+            .filter(|_| is_plain)
+            .map(|shape| ArrayCard::of_pictures(to_image_shape(shape)))
     }
 
     /// Whether the records are pictures that are read as viewers show them.
@@ -66,7 +68,7 @@ impl Records {
                 feature.width() != shape.value_count()
             }
             FeatureSpec::Array { column, .. } if self.mapping.inputs(column) == [PICTURE] => {
-                ImageShape::of_feature(feature) != Some(shape.into())
+                ImageShape::of_feature(feature) != Some(to_image_shape(shape))
             }
             _ => false,
         };
@@ -82,4 +84,14 @@ impl Records {
         );
         Err(MappingError::new("file.picture", problem))
     }
+}
+
+/// Returns a job's size of pictures as the reader of a folder takes it.
+pub fn to_folder_shape(ImageShape { height, width, channels }: ImageShape) -> Shape {
+    Shape { width, height, channels }
+}
+
+/// The inverse of [`to_folder_shape`].
+pub fn to_image_shape(Shape { width, height, channels }: Shape) -> ImageShape {
+    ImageShape { height, width, channels }
 }

@@ -9,10 +9,9 @@ use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 use tributary_catalogue::Codebook;
-use tributary_data::mapping::Mapping;
-use tributary_data::records::{Records, Registration, RegistrationError, Source, examine_rows};
+use tributary_data::records::{Records, Registration, RegistrationError, Source};
 use tributary_data::source::non_records::{Depth, SkipRows};
-use tributary_data::source::{Number, ReadOptions, Row};
+use tributary_data::source::{Number, Row};
 
 use super::sheet;
 use super::writers::{gzip, zip};
@@ -547,10 +546,7 @@ fn a_large_table_is_read_in_full_only_if_its_ends_are_suspicious() {
         ("t.csv", format!("ward,n\n{half}Source: registry\n{half}").into_bytes(), None),
     ] {
         let export = Export::new(name, content);
-        let options = ReadOptions::from_path(&export.path);
-        let found = examine_rows(&export.path, &options, &Mapping::default(), Depth::Bounded)
-            .unwrap()
-            .found;
+        let found = Records::plain(&export.path).examine_ends().0.found;
         let problem = found.map(|found| found.problem);
         assert_eq!(problem.is_some(), expected.is_some(), "{name}: {problem:?}");
         assert!(problem.unwrap_or_default().contains(expected.unwrap_or_default()), "{name}");

@@ -51,7 +51,7 @@ impl BudgetLedger {
         // The jobs that the other ledger has charged since the counted prefix. If such a job was open (held a
         // reservation) when the ledgers diverged, each ledger may have charged the job's whole reservation. If the job
         // was open when an earlier part of the other ledger was absorbed, its whole reservation was counted then.
-        let uncounted_entries = other_entries.get(counted_entries..).unwrap_or_default().iter();
+        let uncounted_entries = other_entries[counted_entries..].iter();
         let newly_charged_jobs: BTreeSet<String> = uncounted_entries
             .filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
                 Ok(BudgetEntry::Charged { charge, .. }) => Some(charge.job),
@@ -71,8 +71,7 @@ impl BudgetLedger {
         };
         let other_ledger = Self::replay(other_entries)?;
         let counted_prefix =
-            Self::replay(other_entries.get(..counted_entries).unwrap_or_default())?
-                .with_merges_from(&other_ledger);
+            Self::replay(&other_entries[..counted_entries])?.with_merges_from(&other_ledger);
         let mut entries = Vec::new();
         let budgets = other_ledger.accounts.iter().filter(|(name, _)| budget_of(name) == *name);
         let counterparts = budgets.flat_map(|(name, account)| {

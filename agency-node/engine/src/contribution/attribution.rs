@@ -92,7 +92,7 @@ pub fn score_records(
                 f64::from(*probability),
                 is_positive(data, *row),
             );
-            let unit_weight = unit_weights.get(*row as usize).copied().unwrap_or(1.0);
+            let unit_weight = unit_weights[*row as usize];
             let weight =
                 unit_weight * repair.map_or(1.0, |repair| repair.keep_probability(data, *row));
             influences.push(RecordInfluence { row: *row, score, weight });

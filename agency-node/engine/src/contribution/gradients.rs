@@ -232,6 +232,7 @@ pub(super) fn draw_chunks(
     // text's windows even for fixed randomness, which the privacy audit relies on.
     let key = rng.next_u64();
     chunk_persons(sample.iter().map(|text| {
+        // A text without windows must not fail the round, which would reveal it. It draws no row.
         let first_window = persons.rows_of(*text).first().copied().unwrap_or_default();
         persons.draw_rows(*text, data.window_draws(first_window, key))
     }))

@@ -229,7 +229,7 @@ mod tests {
 
     /// Returns a job with the text settings `text`.
     fn job(text: &str, max_windows: Option<u32>) -> JobSpec {
-        let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        let job = include_str!("../../../../proto/job-spec/src/family/transformers/llama-8b.toml");
         let job = job.replace(
             "mode = \"none\"",
             "mode = \"record\"\nnoise_multiplier = 1.0\ndelta = 1e-6\nsampling_rate = 0.01",

@@ -281,7 +281,7 @@ fn extra_threads_get_a_quarter_of_the_memory_limit() {
 #[test]
 fn custom_networks_are_checked_against_the_allow_list() {
     let text =
-        include_str!("../../../../proto/job/src/family/graph/samples/table-transformer.toml");
+        include_str!("../../../../proto/job-spec/src/family/graph/samples/table-transformer.toml");
     let noiseless = text.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
     let [private, noiseless] =
         [text, &noiseless].map(|text| job(tributary_job::JobSpec::from_toml(text).unwrap()));
@@ -345,7 +345,7 @@ fn custom_networks_are_checked_against_the_allow_list() {
 fn transformers_job_needs_allowed_family_model_type_and_memory() {
     use tributary_training::compute::{Device, Precision};
 
-    let text = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+    let text = include_str!("../../../../proto/job-spec/src/family/transformers/llama-8b.toml");
     let job = job(tributary_job::JobSpec::from_toml(text).unwrap());
     let refusal_text = |family: &str, model_type: &str, device, precision| {
         let mut policy = Policy {

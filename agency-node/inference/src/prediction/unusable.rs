@@ -3,6 +3,7 @@
 //! The whole table is judged, and not a batch. Empty cells are usable, and so are the rare values that a draft has left out.
 
 use tributary_data::source::{Notes, column_key};
+use tributary_job::RowChecks;
 use tributary_job::account::{Change, RowAccount};
 use tributary_job::spec::{BoundsFrom, DataSpec, FeatureSpec};
 
@@ -97,7 +98,9 @@ impl Evidence<'_> {
     /// does not name the values that its draft has left out, because they could identify persons.
     fn count_unknown(self, column: &str, all: f64) -> f64 {
         let unlisted = self.count(Change::Unlisted, column);
-        if self.spec.deliberately_unlisted_share(column).is_none_or(|share| unlisted >= share * all)
+        if RowChecks(self.spec)
+            .deliberately_unlisted_share(column)
+            .is_none_or(|share| unlisted >= share * all)
         {
             return unlisted;
         }

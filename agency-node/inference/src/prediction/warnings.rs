@@ -6,6 +6,7 @@ use std::collections::HashMap;
 
 use tributary_data::source::{Defect, Notes};
 use tributary_data::{DataError, Dataset, TextProblem};
+use tributary_job::RowChecks;
 use tributary_job::account::{Change, ColumnRole, Entry, ListedIn, RowAccount};
 use tributary_job::spec::{DataSpec, FeatureSpec};
 use tributary_value::matching::{ValueIndex, is_missing, unaccented};
@@ -67,7 +68,7 @@ pub(super) fn change_warnings(
         let min_share = match entry.reason {
             Change::Clamped => return None,
             Change::Unlisted if named.is_none() => FREQUENT_SHARE,
-            Change::Filled => spec.warning_share(entry.reason, column),
+            Change::Filled => RowChecks(spec).warning_share(entry.reason, column),
             _ => 0.0,
         };
         let alone = RowAccount { changed: vec![entry.clone()], ..account.clone() };

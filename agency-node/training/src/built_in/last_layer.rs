@@ -25,9 +25,9 @@ pub struct LastLayer {
 }
 
 impl LastLayer {
-    /// Returns one record's last-layer inputs, or an empty slice if `record` is out of range.
+    /// Returns one record's last-layer inputs.
     pub fn inputs_of(&self, record: usize) -> &[f32] {
-        self.inputs.get(record * self.width..(record + 1) * self.width).unwrap_or_default()
+        &self.inputs[record * self.width..(record + 1) * self.width]
     }
 }
 
@@ -108,7 +108,7 @@ mod tests {
         let values = [2.0, 1.0, 7.0];
         let features = Rows::new(&values, 3).unwrap();
         let found = last_layer(&shape, &[1.0, -2.0, 0.0, 0.5], features).unwrap();
-        assert_eq!((found.inputs_of(0), found.inputs_of(1)), (&values[..], &[][..]));
+        assert_eq!(found.inputs_of(0), values);
         assert!((found.probabilities[0] - 1.0 / (1.0 + (-0.5f32).exp())).abs() < 1e-6);
         let no_records = Rows::new(&[], 3).unwrap();
         assert!(last_layer(&shape, &[0.0; 4], no_records).unwrap().probabilities.is_empty());

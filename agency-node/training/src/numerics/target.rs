@@ -183,7 +183,7 @@ impl Target {
         self.apply_class_weight(outputs, *observed);
     }
 
-    /// The class weight of a record with this label, at most 1.
+    /// The class weight of a record with this label, at most 1. It is 1 in a job without class weights.
     #[must_use]
     pub fn weight(&self, label: f32) -> f32 {
         self.weights.get(label as usize).copied().unwrap_or(1.0)

@@ -69,7 +69,7 @@ impl FenwickTree {
     fn count_below(&self, rank: usize) -> u64 {
         let (mut i, mut sum) = (rank, 0);
         while i > 0 {
-            sum += self.tree.get(i).copied().unwrap_or_default();
+            sum += self.tree[i];
             i &= i - 1;
         }
         sum

@@ -60,8 +60,7 @@ impl Intervals {
                 outcome_known: true,
             });
         };
-        let start =
-            full_intervals.checked_sub(1).and_then(|j| self.ends.get(j)).copied().unwrap_or(0.0);
+        let start = full_intervals.checked_sub(1).map_or(0.0, |last| self.ends[last]);
         let fraction = ((duration - start) / (end - start)).clamp(0.0, 1.0);
         let reaches_last_end = full_intervals + 1 == self.ends.len() && fraction == 1.0;
         Some(FollowUp {

@@ -91,7 +91,7 @@ impl SurvivalTimes {
         })
     }
 
-    /// Returns a record's contributions to the [moments](tributary_job::family::trees::Outcomes::moments) as
+    /// Returns a record's contributions to the [moments](tributary_job::trees::Outcomes::moments) as
     /// `(index, value)`: a weight of 1 that is split linearly between the two interval boundaries around the end of the
     /// follow-up, and, if the event occurred, a 1 for the event's interval.
     pub(crate) fn moments(&self, label: f32) -> Vec<(usize, f64)> {

@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     fn large_job() -> tributary_job::JobSpec {
-        let text = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        let text = include_str!("../../../../proto/job-spec/src/family/transformers/llama-8b.toml");
         tributary_job::JobSpec::from_toml(text).unwrap()
     }
 

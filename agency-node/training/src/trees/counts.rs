@@ -2,7 +2,8 @@
 
 use tributary_data::Dataset;
 use tributary_job::family::Trees;
-use tributary_job::family::trees::{Outcomes, bins};
+use tributary_job::family::trees::bins;
+use tributary_job::trees::Outcomes;
 
 use super::binned::{BinnedTable, record_folds};
 use super::sums::{FIXED_POINT_SCALE, to_fixed_point};
@@ -27,11 +28,11 @@ pub(super) fn sum_counts(
     weighting: Weighting,
 ) -> Vec<f64> {
     let binned_table = BinnedTable::from_table(trees, table);
-    let (outcomes, counts_len) = (kind.count(), trees.statistics_counts(kind));
+    let (outcomes, counts_len) = (kind.count(), kind.statistics_counts(trees));
     let mut total = vec![0i64; counts_len + kind.moments()];
     let (mut unit_counts, mut touched_indices) = (vec![0.0; total.len()], Vec::new());
     let (column_weight, counts_per_numeric_column) =
-        (trees.column_weight(kind), trees.numeric_column_counts());
+        (kind.column_weight(trees), trees.numeric_column_counts());
     let (bins_per_count, folds) = (trees.bins_per_count(), record_folds(trees, table));
     for unit in 0..units.len() {
         for row in units.rows(unit) {

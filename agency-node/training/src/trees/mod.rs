@@ -18,8 +18,9 @@ use std::num::NonZeroUsize;
 use tributary_data::Dataset;
 use tributary_job::Normalisation;
 use tributary_job::family::Trees;
-use tributary_job::family::trees::{Forest, Outcomes, SumKind};
+use tributary_job::family::trees::{Forest, SumKind};
 use tributary_job::spec::DataSpec;
+use tributary_job::trees::Outcomes;
 
 use crate::batch::{Batch, Rows};
 use crate::numerics::clipping::{ClipNorm, Weighting};

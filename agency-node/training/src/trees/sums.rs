@@ -4,7 +4,8 @@
 use std::num::NonZeroUsize;
 
 use tributary_job::family::Trees;
-use tributary_job::family::trees::{CentredContrasts, Forest, LeafContrast, Split, SumKind};
+use tributary_job::family::trees::{Forest, LeafContrast, Split, SumKind};
+use tributary_job::trees::CentredContrasts;
 
 use super::binned::Selection;
 use super::output_cache::CachedRecords;

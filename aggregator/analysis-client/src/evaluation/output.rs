@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use tributary_job::JobSpec;
+use tributary_job::RowChecks;
 use tributary_job::evaluation::LOSS_CAP;
 use tributary_messages::withheld::{self, Delivery};
 use tributary_messages::{note, warning};
@@ -80,7 +81,9 @@ impl Evaluation {
     pub fn print(&self, args: &EvaluateArgs, finished: &[FinishedJob]) -> Result<()> {
         let mut comparison = self.compare(finished);
         let of_rows = finished.iter().flat_map(|FinishedJob { spec, card }| {
-            card.row_account.iter().flat_map(|account| spec.data.doubt_omissions(account))
+            card.row_account
+                .iter()
+                .flat_map(|account| RowChecks(&spec.data).doubt_omissions(account))
         });
         let doubts = Vec::from_iter(self.doubts.iter().cloned().chain(of_rows));
         let way_out = "To see it anyway, marked and at no further cost, repeat the command with --show-withheld";

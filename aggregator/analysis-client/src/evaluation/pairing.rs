@@ -141,8 +141,8 @@ impl PlannedJob {
         let is_alike = reading(&self.data) == reading(&first.data)
             && own.model.family().intervals() == other.model.family().intervals()
             && own.job_hash != other.job_hash;
-        let section =
-            ComparedSpec::new(&other.job_hash, &other.model, &own.model).filter(|_| is_alike)?;
+        let section = tributary_job::describe_compared(&other.job_hash, &other.model, &own.model)
+            .filter(|_| is_alike)?;
         Some(Compared { candidate: first.candidate.clone(), section })
     }
 }

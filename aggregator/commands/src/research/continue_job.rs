@@ -51,7 +51,7 @@ impl Continue {
                 remainder.left_out.push(agency);
             }
         }
-        if let Err(error) = spec.continue_without(&remainder.left_out) {
+        if let Err(error) = tributary_job::continue_without(&mut spec, &remainder.left_out) {
             bail!("job {id} cannot be continued: {}", error.0);
         }
         note!("continuation", "the new job trains {}", remainder.describe()).emit();

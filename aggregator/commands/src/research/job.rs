@@ -46,7 +46,7 @@ pub enum JobCommand {
         project: Option<String>,
         /// The changes to the drafted job file.
         #[command(flatten)]
-        settings: first_job::Changes,
+        settings: tributary_drafting::arguments::Changes,
         /// Submit the job, and print its identifier instead of the job file. Without --study, the job runs under your
         /// newest study that has not ended and allows training on the dataset.
         #[arg(long)]
@@ -167,7 +167,7 @@ impl JobCommand {
                     "--wait and --timeout need --submit"
                 );
                 let (mut client, mut options) = (target.open().await?, *options);
-                if let Some(base) = &mut options.tuning.base {
+                if let Some(base) = &mut options.draft.base {
                     *base = client.resolve_base(base).await?;
                 }
                 let request = options.into_request(read_codes)?;

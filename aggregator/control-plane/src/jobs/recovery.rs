@@ -115,7 +115,7 @@ impl Recovery {
 
 impl Remainder {
     fn new(failed: &Job, mut spec: JobSpec, left_out: &[String]) -> Result<Self, StartError> {
-        spec.continue_without(left_out)?;
+        tributary_job::continue_without(&mut spec, left_out)?;
         let (epsilon, plan_epsilon) = match spec.continuation {
             Some(_) => (None, failed.plan_epsilon()?),
             None => (spec.privacy.epsilon, None),

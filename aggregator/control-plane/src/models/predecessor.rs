@@ -71,7 +71,7 @@ pub async fn pin_compared(view: &View, spec: &mut WrittenJob) -> Result<(), Oper
     let stored = job_names::resolve_job(view, &compared.job).await?;
     let certificate = view.store().state_certificate(&stored.id).await?;
     let certificate = certificate.ok_or_else(|| no_model_error(&stored.id))?;
-    compared.pin(&parse_manifest(&stored)?, &certificate).map_err(invalid)
+    tributary_job::pin_compared(compared, &parse_manifest(&stored)?, &certificate).map_err(invalid)
 }
 
 /// Checks that a new job may also evaluate the model in its `[compared_with]`, and returns the identifier of that model's
@@ -86,8 +86,8 @@ pub async fn check_compared(
     let Some(compared) = &spec.compared_with else { return Ok(None) };
     let stored = job_names::resolve_job(view, &compared.job).await?;
     let job = parse_manifest(&stored)?;
-    let alone =
-        spec.for_compared_model(&job).map_err(|e| OperationError::Refused(e.to_string()))?;
+    let alone = tributary_job::for_compared_model(spec, &job)
+        .map_err(|e| OperationError::Refused(e.to_string()))?;
     super::releases::check_not_recalled(view.store(), Some(&job), None).await?;
     check_can_continue(view.store(), &stored.id, &alone).await?;
     Ok(Some((stored.id.clone(), alone)))
@@ -158,8 +158,10 @@ pub async fn describe_total(
         nonce: "00".into(),
         start: None,
     };
-    manifest.start =
-        Some(Start::from_certificate(&earlier, &certificate, &manifest).map_err(invalid)?);
+    manifest.start = Some(
+        tributary_job::start_from_certificate(&earlier, &certificate, &manifest)
+            .map_err(invalid)?,
+    );
     let total = Job::new(manifest).map_err(invalid)?.model_total().map_err(invalid)?;
     Ok(total.map(|total| note!("total_privacy", "the model's privacy over all stages: {total}")))
 }
@@ -215,7 +217,7 @@ impl StoredPredecessor {
     /// # Errors
     /// If the stored round certificate is invalid.
     pub fn start(&self, new: &Manifest) -> Result<Start, StartError> {
-        Start::from_certificate(&self.job, &self.certificate, new)
+        tributary_job::start_from_certificate(&self.job, &self.certificate, new)
     }
 
     /// The model that the next job begins with.

@@ -307,8 +307,11 @@ impl PreparedQuery {
     /// Returns the same query with the smallest noise multiplier that keeps its privacy cost within `epsilon`.
     fn calibrated_for(mut self, epsilon: f64) -> anyhow::Result<Self> {
         let connected = self.connected_agencies();
-        self.query.noise_multiplier =
-            self.job(&connected)?.noise_for_epsilon(&self.declared_records(&connected), epsilon)?;
+        self.query.noise_multiplier = Plan::noise_for_epsilon(
+            &self.job(&connected)?,
+            &self.declared_records(&connected),
+            epsilon,
+        )?;
         Ok(self)
     }
 

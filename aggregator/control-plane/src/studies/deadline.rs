@@ -61,7 +61,8 @@ mod tests {
             deadline_warning(&study, (&spec, &plan), &declared, 2 * 86_400 - seconds_left)
         };
         let small = include_str!("../../../../simulations/scenarios/toy-job.toml");
-        let large = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        let large =
+            include_str!("../../../../proto/job-spec/src/family/transformers/llama-8b.toml");
         assert!(warning(small, 3).unwrap().text.contains("may run until 1970-01-03"));
         assert_eq!((warning(small, 86_400), warning(small, 0)), (None, None));
         assert!(warning(&large.replace("rounds = 10", "rounds = 100"), 86_400).is_some());

@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn the_limits_of_training_and_evaluation_grow_with_the_largest_agency() {
-        let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        let job = include_str!("../../../../proto/job-spec/src/family/transformers/llama-8b.toml");
         let job = job.replace("[privacy]", "[privacy]\nsampling_rate = 1.0");
         let spec = JobSpec::from_toml(&format!("{job}\n[evaluation]\n")).unwrap();
         let limits = |records: u64, train: u64, max_computing: Option<u64>| {

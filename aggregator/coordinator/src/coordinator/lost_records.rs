@@ -52,7 +52,7 @@ impl Coordinator {
             if let Some(accepted) = &mut self.hold.accepted_records {
                 accepted.round = collapse.round;
             }
-            let why = self.job.spec().describe_collapse(&collapse);
+            let why = collapse.describe(self.job.spec());
             self.hold_until_resumed(now, HoldCause::RecordCount, why, effects);
         }
     }

@@ -17,7 +17,7 @@ use tributary_coordinator::{
 };
 use tributary_job::manifest::{MANIFEST_VERSION, RosterEntry};
 use tributary_job::{
-    AttemptKind, AttemptPlan, Job, JobSpec, Manifest, ModelState, Predecessor, RunnableJob, Start,
+    AttemptKind, AttemptPlan, Job, JobSpec, Manifest, ModelState, Predecessor, RunnableJob,
     StartModel, Summands,
 };
 use tributary_secagg::{
@@ -284,7 +284,7 @@ absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
         };
         let start = certified
             .as_ref()
-            .map(|(old, qc, _)| Start::from_certificate(old, qc, &manifest).unwrap());
+            .map(|(old, qc, _)| tributary_job::start_from_certificate(old, qc, &manifest).unwrap());
         let job = RunnableJob::new(Job::new(Manifest { start, ..manifest }).unwrap()).unwrap();
         let start = certified.map(|(old, qc, state)| {
             let origin = Predecessor::verify(job.manifest(), old.text().as_bytes(), &qc).unwrap();

@@ -21,7 +21,7 @@ features = [{ kind = "numeric", column = "age", min = 0, max = 110 }]
 "#;
 
 fn language_job() -> String {
-    let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+    let job = include_str!("../../../../proto/job-spec/src/family/transformers/llama-8b.toml");
     let settings = "passes=auto model.lora.rank=1 privacy.mode=record privacy.epsilon=2.0 privacy.delta=1e-8 evaluation.holdout=0.1";
     let settings: Vec<Setting> = settings.split(' ').map(|one| one.parse().unwrap()).collect();
     edit::apply(job, &settings, &[ROUNDS.to_owned()]).unwrap()

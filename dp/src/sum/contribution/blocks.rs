@@ -89,6 +89,7 @@ impl Blocks {
         let mut clipped_rows = 0;
         for Written { index, rows, factor } in self.written.drain(..) {
             let block = &mut self.blocks[index];
+            // A record may choose the block, so an index beyond the sum must not fail.
             let part = sum.get_mut(index * self.length..).unwrap_or_default();
             block.drain_into(part, factor.zip(total_factor).map(|(own, total)| own * total));
             let clipped_by_program = std::mem::take(&mut block.clipped_rows);

@@ -41,7 +41,7 @@ impl Contribution {
         self.dense_length = self.dense_length.max(length);
         self.scratch.clear();
         self.scratch.resize(scratch_length, 0.0);
-        (self.values.get_mut(..length).unwrap_or_default(), &mut self.scratch)
+        (&mut self.values[..length], &mut self.scratch)
     }
 
     /// Adds to one value. An index beyond the vector is ignored.
@@ -88,7 +88,7 @@ impl Contribution {
                 self.sparse.push((index, std::mem::take(value)));
             }
         }
-        let dense = self.values.get(..self.dense_length).unwrap_or_default();
+        let dense = &self.values[..self.dense_length];
         let sparse_squares: f64 = self.sparse.iter().map(|(_, value)| value * value).sum();
         (sum_squares(dense) + sparse_squares).sqrt()
     }
@@ -96,8 +96,7 @@ impl Contribution {
     /// Adds `factor` times the values that [`Self::measure`] has measured to `sum`, and resets them to zeros.
     #[inline]
     fn drain_into(&mut self, sum: &mut [f64], factor: Option<f64>) {
-        let dense =
-            self.values.get_mut(..std::mem::take(&mut self.dense_length)).unwrap_or_default();
+        let dense = &mut self.values[..std::mem::take(&mut self.dense_length)];
         if let Some(factor) = factor {
             for (total, value) in sum.iter_mut().zip(dense.iter()) {
                 *total += factor * value;

@@ -84,12 +84,11 @@ impl Fit {
     }
 
     pub(super) fn load(response: Response, buffer: &[f32]) -> Self {
-        let mut values = buffer.iter().map(|value| f64::from(*value));
-        let mut next = || values.next().unwrap_or(0.0);
-        let (scale, scale_variance) = (next(), next());
-        let mut take = |count: usize| (0..count).map(|_| next()).collect();
-        let totals = take(response.coordinates());
-        let (shifts, shift_variances) = (take(response.outputs()), take(response.outputs()));
+        let (scale, scale_variance) = (f64::from(buffer[0]), f64::from(buffer[1]));
+        let (totals, rest) = buffer[2..].split_at(response.coordinates());
+        let (shifts, rest) = rest.split_at(response.outputs());
+        let [totals, shifts, shift_variances] = [totals, shifts, &rest[..response.outputs()]]
+            .map(|values| values.iter().copied().map(f64::from).collect());
         Self { response, scale, scale_variance, totals, shifts, shift_variances }
     }
 

@@ -226,10 +226,10 @@ impl Calibration {
             if training_round + 1 < self.first_round + self.rounds {
                 fit.store(stored.split_off_mut(..response.stored_len()).unwrap_or_default());
             } else if fits.len() == 1 {
-                self.output_layer.adjust(&fit.adjustment(), &mut state.parameters);
+                output_layer::adjust(&self.output_layer, &fit.adjustment(), &mut state.parameters);
             } else {
                 let own = self.output_layer.select(output..output + response.outputs());
-                own.adjust(&fit.adjustment(), &mut state.parameters);
+                output_layer::adjust(&own, &fit.adjustment(), &mut state.parameters);
             }
             output += response.outputs();
         }
@@ -241,10 +241,9 @@ impl Calibration {
             (self.has_totals(training_round, state), &state.momentum[..]);
         let fit = |response: &Response| {
             if has_totals {
-                return Fit::load(
-                    *response,
-                    stored.split_off(..response.stored_len()).unwrap_or_default(),
-                );
+                let (own, rest) = stored.split_at(response.stored_len());
+                stored = rest;
+                return Fit::load(*response, own);
             }
             let fit = Fit::new(*response, self.output_layer.is_forest());
             if self.weighs_rows { fit.for_clipped_persons() } else { fit }

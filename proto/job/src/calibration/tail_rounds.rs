@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Response;
 use super::tails::{STORED_LEN, Tails};
-use crate::family::trees::{ForestGrower, Method};
+use crate::family::trees::Method;
 use crate::model::state::ModelState;
 use crate::spec::JobSpec;
+use crate::trees::ForestGrower;
 
 /// The tenths of the tree rounds that precede the first measurement. A narrow clip learns fine structure fastest, and the
 /// remaining rounds suffice to move the main effects from medians to means.
@@ -90,7 +91,7 @@ impl TailRounds {
             _ if spec.data.balances_exposures() => 2.0,
             _ => 4.0,
         };
-        let initial_clip = match spec.forest_grower() {
+        let initial_clip = match ForestGrower::for_job(spec) {
             Some(grower) => grower.initial_clip() * deviations_per_unit,
             // A residual of four standard deviations gives an output a gradient of 1, which each input multiplies.
             None => 4.0 * spec.privacy.clip_norm / ((1 + spec.data.features.len()) as f64).sqrt(),

@@ -4,8 +4,8 @@
 use super::*;
 use crate::WrittenJob;
 use crate::family::trees::Method;
-use crate::family::trees::tests::tree_job_toml;
 use crate::plan::Plan;
+use crate::trees::tests::tree_job_toml;
 
 fn tree_job(extra_toml: &str) -> JobSpec {
     WrittenJob::from_toml(&format!("{}\n{extra_toml}", tree_job_toml()))

@@ -84,31 +84,29 @@ pub const R_SQUARED: &str = "R\u{b2}";
 /// constant rate.
 pub const EXPLAINED_DEVIANCE: &str = "explained deviance";
 
-impl EvaluationSpec {
-    /// Returns the evaluation vector's length: two counts per bin plus the loss, [`TOKENS_LEN`] for language models, or
-    /// [`REGRESSION_LEN`] for numeric and count labels. A job that [measures its persons' rows](measures_person_rows) has
-    /// one more value. The values that a [`Pairing`] appends are not counted.
-    pub fn vector_len(&self, spec: &JobSpec, version: Version) -> usize {
-        self.metrics_len(spec, version) + usize::from(measures_person_rows(spec, version))
-    }
+/// Returns the evaluation vector's length: two counts per bin plus the loss, [`TOKENS_LEN`] for language models, or
+/// [`REGRESSION_LEN`] for numeric and count labels. A job that [measures its persons' rows](measures_person_rows) has
+/// one more value. The values that a [`Pairing`] appends are not counted.
+pub fn vector_len(settings: &EvaluationSpec, spec: &JobSpec, version: Version) -> usize {
+    metrics_len(settings, spec, version) + usize::from(measures_person_rows(spec, version))
+}
 
-    fn metrics_len(&self, spec: &JobSpec, version: Version) -> usize {
-        if self.is_per_record() {
-            return PER_RECORD_LEN;
-        }
-        if let Some(scoring) = NetworkScoring::for_rounds(spec, version) {
-            return scoring.vector_len();
-        }
-        if let Some(counts) = TaskCounts::for_job(spec) {
-            return counts.vector_len();
-        }
-        if spec.data.label.is_number() {
-            return REGRESSION_LEN;
-        }
-        if !EvaluationKind::from_data(&spec.data).has_bins() {
-            return TOKENS_LEN;
-        }
-        let private = spec.privacy.mode.is_private();
-        Bins::from_spec(spec, version).count(self.bins, private) as usize * 2 + 1
+fn metrics_len(settings: &EvaluationSpec, spec: &JobSpec, version: Version) -> usize {
+    if settings.is_per_record() {
+        return PER_RECORD_LEN;
     }
+    if let Some(scoring) = NetworkScoring::for_rounds(spec, version) {
+        return scoring.vector_len();
+    }
+    if let Some(counts) = TaskCounts::for_job(spec) {
+        return counts.vector_len();
+    }
+    if spec.data.label.is_number() {
+        return REGRESSION_LEN;
+    }
+    if !EvaluationKind::from_data(&spec.data).has_bins() {
+        return TOKENS_LEN;
+    }
+    let private = spec.privacy.mode.is_private();
+    Bins::from_spec(spec, version).count(settings.bins, private) as usize * 2 + 1
 }

@@ -95,7 +95,7 @@ impl<'a> NetworkScoring<'a> {
     /// Returns the bounds of a record's loss.
     #[must_use]
     pub fn loss_bounds(&self) -> (f64, f64) {
-        self.bounds.first().copied().unwrap_or_default()
+        self.bounds[0]
     }
 
     /// Returns a made-up record, with every value in the middle of its range.
@@ -166,7 +166,7 @@ impl<'a> NetworkScoring<'a> {
     /// Returns the loss of the best constant prediction from the mean scores.
     #[must_use]
     pub fn constant_loss(&self, means: &[f64]) -> f64 {
-        let losses = means.get(self.score_count() - CANDIDATES..).unwrap_or_default();
+        let losses = &means[self.score_count() - CANDIDATES..];
         let between = losses.first_chunk().and_then(parabola_minimum);
         losses.iter().copied().chain(between).fold(f64::INFINITY, f64::min)
     }
@@ -245,7 +245,15 @@ mod tests {
     use super::*;
     use crate::evaluation::Bins;
     use crate::family::ModelSpec;
-    use crate::family::graph::tests::forecast;
+
+    fn forecast() -> (JobSpec, Graph) {
+        let job = JobSpec::from_toml(include_str!(
+            "../../../job-spec/src/family/graph/samples/forecast.toml"
+        ))
+        .unwrap();
+        let network = job.model.family().custom_network().unwrap().clone();
+        (job, network)
+    }
     use crate::family::graph::{Softmax, Step};
 
     #[test]

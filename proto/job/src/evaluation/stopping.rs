@@ -56,26 +56,6 @@ pub struct StoppingState {
     pub stops: bool,
 }
 
-impl Metric {
-    /// Returns the name used in job files.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::LogLoss => "log_loss",
-            Self::Accuracy => "accuracy",
-            Self::Auc => "auc",
-        }
-    }
-
-    /// How much better `new` is than `old`; negative if it is worse.
-    fn gain(self, new: f64, old: f64) -> f64 {
-        match self {
-            Self::LogLoss => old - new,
-            Self::Accuracy | Self::Auc => new - old,
-        }
-    }
-}
-
 impl SelectionRules {
     /// Returns the metric's display name.
     #[must_use]

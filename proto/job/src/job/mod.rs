@@ -6,7 +6,7 @@ mod answer;
 mod groups;
 pub mod json;
 mod metrics;
-mod remainder;
+pub(crate) mod remainder;
 mod runnable;
 mod spooled;
 pub(crate) mod start;
@@ -205,9 +205,7 @@ impl Job {
     /// Describes the sum of the agencies with these roster indices.
     pub fn summands(&self, kind: AttemptKind, survivors: impl Iterator<Item = usize>) -> Summands {
         let (roster, training) = (&self.manifest.roster, &self.spec().training);
-        let weight = |index: usize| {
-            roster.get(index).map_or(0.0, |entry| training.agency_weight(entry.declared_records))
-        };
+        let weight = |index: usize| training.agency_weight(roster[index].declared_records);
         // The weights are whole numbers, so their sums do not depend on the order.
         let (survivors, answered) =
             survivors.fold((0, 0.0), |(count, sum), index| (count + 1, sum + weight(index)));
@@ -288,8 +286,9 @@ impl Job {
             Some(operation)
                 if operation.step().is_some() && operation.value_count() == sum.len() =>
             {
-                let decode =
-                    |index| sum.chunks(CHUNK_LANES).nth(index).unwrap_or_default().to_vec();
+                let decode = |index: usize| {
+                    sum[index * CHUNK_LANES..sum.len().min((index + 1) * CHUNK_LANES)].to_vec()
+                };
                 SumReader::new(operation, state.completed, &decode).into_values().into()
             }
             _ => sum.into(),
@@ -313,10 +312,11 @@ impl Job {
             return Ok(next);
         }
         let round = Round { deferred_step, ..self.round(operation, state, sum, summands) };
-        Ok(operation.operation.apply(&round))
+        Ok(crate::round_kinds::apply(operation.operation, &round))
     }
 
-    /// Returns the plan of the next round, after checking that `length` is that round's planned number of lanes.
+    /// Returns the plan of the next round, after checking the state's vectors, and that `length` is that round's planned
+    /// number of lanes. The steps rely on these lengths.
     fn next_operation(
         &self,
         state: &ModelState,
@@ -330,6 +330,9 @@ impl Job {
                 "the sum has {length} coordinates, expected {}",
                 operation.vector_len
             )));
+        }
+        if !state.has_matching_vectors() {
+            return Err(PlanError::Size("the state's vectors differ in length".into()));
         }
         Ok(operation)
     }

@@ -82,41 +82,31 @@ impl Job {
     }
 }
 
-impl JobSpec {
-    /// Lets the tables of a remainder change, although its predecessor needed unchanged ones. Training then shares the epsilon
-    /// with the rounds on held-out records, so twice the noise limits those to a quarter of the budget.
-    pub fn allow_changing_tables(&mut self) {
-        self.evaluation.iter_mut().for_each(|evaluation| evaluation.noise_multiplier *= 2.0);
-        self.fairness.iter_mut().for_each(|fairness| fairness.noise_multiplier *= 2.0);
-    }
-
-    /// Removes agencies from a job that continues another job, and lowers the thresholds of secure aggregation only as far
-    /// as the remaining agencies require. Each agency's policy still decides whether those thresholds suffice.
-    ///
-    /// # Errors
-    /// If the job cannot be planned for the remaining agencies.
-    pub fn continue_without(&mut self, agencies: &[String]) -> Result<(), StartError> {
-        let tolerated = tolerated_colluders(self).unwrap_or(0);
-        self.agencies.retain(|agency| !agencies.contains(agency));
-        let (count, mut section) = (self.agencies.len(), self.secure_aggregation.clone());
-        section.min_survivors = section.min_survivors.min(count.try_into().unwrap_or(u16::MAX));
-        let usual = SecureAggregationSpec::for_agencies(count).dropout_fraction;
-        let mut problem = String::new();
-        // Tolerating as many colluders as before takes precedence over tolerating dropouts.
-        for colluders in [tolerated, 0] {
-            for dropout_fraction in [section.dropout_fraction, usual, 0.0] {
-                self.secure_aggregation =
-                    SecureAggregationSpec { dropout_fraction, ..section.clone() };
-                self.secure_aggregation.tolerate(colluders, count);
-                match tolerated_colluders(self) {
-                    Ok(found) if found >= colluders => return Ok(()),
-                    Ok(_) => {}
-                    Err(error) => problem = error,
-                }
+/// Removes agencies from a job that continues another job, and lowers the thresholds of secure aggregation only as far
+/// as the remaining agencies require. Each agency's policy still decides whether those thresholds suffice.
+///
+/// # Errors
+/// If the job cannot be planned for the remaining agencies.
+pub fn continue_without(spec: &mut JobSpec, agencies: &[String]) -> Result<(), StartError> {
+    let tolerated = tolerated_colluders(spec).unwrap_or(0);
+    spec.agencies.retain(|agency| !agencies.contains(agency));
+    let (count, mut section) = (spec.agencies.len(), spec.secure_aggregation.clone());
+    section.min_survivors = section.min_survivors.min(count.try_into().unwrap_or(u16::MAX));
+    let usual = SecureAggregationSpec::for_agencies(count).dropout_fraction;
+    let mut problem = String::new();
+    // Tolerating as many colluders as before takes precedence over tolerating dropouts.
+    for colluders in [tolerated, 0] {
+        for dropout_fraction in [section.dropout_fraction, usual, 0.0] {
+            spec.secure_aggregation = SecureAggregationSpec { dropout_fraction, ..section.clone() };
+            spec.secure_aggregation.tolerate(colluders, count);
+            match tolerated_colluders(spec) {
+                Ok(found) if found >= colluders => return Ok(()),
+                Ok(_) => {}
+                Err(error) => problem = error,
             }
         }
-        Err(StartError(format!("the rest cannot run at {count} agencies: {problem}")))
     }
+    Err(StartError(format!("the rest cannot run at {count} agencies: {problem}")))
 }
 
 /// Returns the number of colluding agencies that a continuing job tolerates, or why the job cannot be planned.
@@ -164,7 +154,7 @@ mod tests {
             let old = job(text);
             for completed in [1, 12, 30] {
                 let mut spec = old.remainder(completed).unwrap();
-                spec.continue_without(&["e".to_owned()]).unwrap();
+                continue_without(&mut spec, &["e".to_owned()]).unwrap();
                 assert_eq!((spec.training.rounds, spec.agencies.len()), (41 - completed, 4));
                 check_continuation(old.manifest(), &spec).unwrap();
                 let cost =
@@ -196,7 +186,7 @@ mod tests {
     fn fewer_agencies_tolerate_as_many_colluders() {
         let mut spec = job(&JOB.replace("\"e\"]", "\"e\", \"f\"]")).remainder(3).unwrap();
         assert_eq!(tolerated_colluders(&spec), Ok(2));
-        spec.continue_without(&["f".to_owned()]).unwrap();
+        continue_without(&mut spec, &["f".to_owned()]).unwrap();
         assert_eq!((spec.agencies.len(), tolerated_colluders(&spec)), (5, Ok(2)));
     }
 
@@ -207,9 +197,7 @@ mod tests {
         assert!(old.remainder(10).unwrap_err().0.contains("leaves too little"));
         let lost = ["c", "d", "e"].map(str::to_owned);
         assert!(
-            old.remainder(3)
-                .unwrap()
-                .continue_without(&lost)
+            continue_without(&mut old.remainder(3).unwrap(), &lost)
                 .unwrap_err()
                 .0
                 .contains("at 2 agencies")

@@ -89,7 +89,7 @@ impl Centring {
         *measured += 1;
         // The two classes of a binary model share one output.
         let output = self.class % self.outputs;
-        let count = sum.get(self.outputs * self.inputs + output).copied().unwrap_or(0.0);
+        let count = sum[self.outputs * self.inputs + output];
         let inputs = sum.iter().skip(output * self.inputs).copied();
         let values = [noise * noise, count].into_iter().chain(inputs);
         for (total, value) in stored.iter_mut().zip(values) {

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     fn large_job() -> JobSpec {
-        let text = include_str!("../family/transformers/llama-8b.toml");
+        let text = include_str!("../../../job-spec/src/family/transformers/llama-8b.toml");
         JobSpec::from_toml(text).unwrap()
     }
 

@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn training_alone_is_advised_only_up_to_the_measured_sizes() {
-        let job = include_str!("../family/transformers/llama-8b.toml")
+        let job = include_str!("../../../job-spec/src/family/transformers/llama-8b.toml")
             .replace("rank = 8", "rank = 1")
             .replace(
                 "mode = \"none\"",

@@ -7,9 +7,9 @@ use super::footprint::Footprint;
 use super::workload::TableSize;
 use super::{Placement, Plan};
 use crate::evaluation::Keep;
+use crate::family::Memory;
 use crate::family::precision::Precision;
-use crate::family::{Memory, Pretrained};
-use crate::spec::{DataSpec, FeatureSpec, JobSpec, ModelSpec};
+use crate::spec::{FeatureSpec, JobSpec, ModelSpec};
 
 /// The `max_memory_mib` of a policy that does not set it.
 pub const DEFAULT_MAX_MEMORY_MIB: u64 = 8192;
@@ -48,10 +48,6 @@ const BYTES_PER_TOKEN: u64 = 4;
 /// The most windows that are assumed of an average text. A higher limit on windows usually serves a few long texts.
 const MAX_ASSUMED_WINDOWS: u64 = 8;
 
-/// The transformers trainer is preferred for base models with at least this many parameters. That trainer needs less
-/// memory, because the libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
-const LARGE_BASE_MODEL_PARAMETERS: u64 = 2_000_000_000;
-
 /// The room that a node has for training jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeCapacity {
@@ -60,15 +56,6 @@ pub struct NodeCapacity {
     /// The limit of the node's store of prepared records, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prepared_mib: Option<u64>,
-}
-
-impl Pretrained {
-    /// Whether a node that has both trainers chooses the transformers trainer, to save memory.
-    #[must_use]
-    pub fn prefers_transformers(&self, data: &DataSpec) -> bool {
-        self.resolved.network.parameter_count() >= LARGE_BASE_MODEL_PARAMETERS
-            || self.has_long_texts(data)
-    }
 }
 
 impl Plan {

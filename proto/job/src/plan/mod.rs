@@ -16,7 +16,6 @@ mod operation;
 pub mod recount;
 pub mod row_counts;
 mod sample_bound;
-pub(crate) mod slot;
 mod split;
 mod time;
 pub mod traffic;
@@ -46,12 +45,12 @@ use crate::evaluation::SelectionRules;
 use crate::fairness::Gate;
 use crate::family::layout::ParameterLayout;
 use crate::family::layout::personal::Personal;
-use crate::family::trees::ForestGrower;
 use crate::manifest::ManifestError;
 use crate::model::history::Evaluations;
 use crate::model::state::ModelState;
 use crate::spec::schedule::Schedule;
 use crate::spec::{DataSpec, JobSpec, TrainingSpec};
+use crate::trees::ForestGrower;
 
 /// Maximum records per node and job: the limit up to which [`FLOAT_ERROR`] holds for grouped summation.
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;

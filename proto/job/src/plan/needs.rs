@@ -124,8 +124,14 @@ mod tests {
         for (job, placement) in [
             (JOB, Placement::Memory),
             (CLASSIFIER, Placement::Disk),
-            (include_str!("../family/graph/samples/digits-cnn.toml"), Placement::Memory),
-            (include_str!("../family/transformers/llama-8b.toml"), Placement::Disk),
+            (
+                include_str!("../../../job-spec/src/family/graph/samples/digits-cnn.toml"),
+                Placement::Memory,
+            ),
+            (
+                include_str!("../../../job-spec/src/family/transformers/llama-8b.toml"),
+                Placement::Disk,
+            ),
         ] {
             let (spec, plan) = planned(job, 1000);
             let [small, large] = [1000, 1_000_000]

@@ -7,37 +7,7 @@ use crate::Job;
 use crate::JobSpec;
 use crate::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 
-pub(crate) const JOB: &str = r#"
-name = "toy"
-description = "A small job for tests."
-agencies = ["a", "b", "c", "d", "e"]
-dataset = "d"
-
-[data]
-label = { column = "y", positive = "1", negative = "0" }
-features = [
-    { kind = "numeric", column = "x", min = 0.0, max = 10.0 },
-    { kind = "category", column = "k", values = ["p", "q"] },
-]
-
-[model]
-family = "mlp"
-hidden = [4]
-
-[training]
-rounds = 10
-learning_rate = 0.5
-
-[privacy]
-mode = "record"
-epsilon = 2.0
-delta = 1e-6
-clip_norm = 1.0
-sampling_rate = 0.1
-
-[secure_aggregation]
-min_survivors = 4
-"#;
+pub(crate) const JOB: &str = include_str!("../../../job-spec/src/toy.toml");
 
 /// A head on an encoder with the dimensions of MiniLM.
 pub(super) const CLASSIFIER: &str = r#"

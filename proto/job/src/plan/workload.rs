@@ -234,8 +234,8 @@ mod tests {
 
     /// Returns a private job on plain texts with a sampling rate of 1/8. `head` holds further top-level keys.
     fn job(head: &str, agencies: usize) -> WrittenJob {
-        let job =
-            include_str!("../family/transformers/llama-8b.toml").replace("rank = 8", "rank = 1");
+        let job = include_str!("../../../job-spec/src/family/transformers/llama-8b.toml")
+            .replace("rank = 8", "rank = 1");
         let privacy =
             "mode = \"record\"\nnoise_multiplier = 1.0\ndelta = 1e-6\nsampling_rate = 0.125";
         let mut spec =

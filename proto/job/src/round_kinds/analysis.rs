@@ -52,15 +52,19 @@ pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> Pla
     Ok(OperationPlan { mechanism: Mechanism::Plain(encoding), ..plan })
 }
 
-impl JobSpec {
+impl Plan {
     /// Returns the smallest noise multiplier with which a query, or all rounds of an analysis together, cost `epsilon`,
     /// given the agencies' `declared` record counts. The job's current noise multiplier must be positive, but
     /// does not affect the result.
     ///
     /// # Errors
     /// If no plan can be derived for the job, or the epsilon cannot be met.
-    pub fn noise_for_epsilon(&self, declared: &[u64], epsilon: f64) -> Result<f64, PlanError> {
-        let plan = Plan::expected(self, declared, false)?;
+    pub fn noise_for_epsilon(
+        spec: &JobSpec,
+        declared: &[u64],
+        epsilon: f64,
+    ) -> Result<f64, PlanError> {
+        let plan = Self::expected(spec, declared, false)?;
         let main = plan.main();
         let release = main
             .release()
@@ -73,7 +77,7 @@ impl JobSpec {
         };
         let rounds = (main.operation.name(), &release.parameters, releases, Part::All);
         let job =
-            JobPrivacy::calibrate(accountant, epsilon, self.privacy.delta, Vec::new(), rounds)?;
+            JobPrivacy::calibrate(accountant, epsilon, spec.privacy.delta, Vec::new(), rounds)?;
         Ok(job.main.release.parameters.noise_multiplier)
     }
 }

@@ -15,6 +15,7 @@ use crate::plan::{
 use crate::round_kinds::{PlanInputs, Releases, gate, rules};
 use crate::spec::schedule::Schedule;
 use crate::spec::{JobSpec, MAX_ATTEMPTS, PrivacyMode, SecureAggregationSpec, SpecError};
+use crate::trees::ForestGrower;
 use crate::version::Version;
 
 /// The manifest versions under which a job is planned.
@@ -85,7 +86,7 @@ impl Plan {
         let personal = Personal::new(&full_layout, &spec.training.personal);
         let layout = personal.as_ref().map_or(full_layout, |personal| personal.shared().clone());
         let numeric_features = spec.model.standardised_count(&spec.data);
-        let grower = spec.forest_grower();
+        let grower = ForestGrower::for_job(spec);
         let limit = max_records_per_node(spec, version);
         if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > limit) {
             // Only the limit on documents is lower than that on windows.

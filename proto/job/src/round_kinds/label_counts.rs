@@ -6,7 +6,6 @@ use std::f64::consts::SQRT_2;
 
 use super::row_account::round_if_exact;
 use crate::arithmetic::ln_ratio;
-use crate::family::ModelSpec;
 use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::{JobSpec, Task, printable};
@@ -19,18 +18,6 @@ const MIN_LABELS: f64 = 10.0;
 
 /// An answer that no record gives counts as this many, as in the Haldane–Anscombe correction.
 const MIN_ANSWERS: f64 = 0.5;
-
-impl JobSpec {
-    /// Whether the biases of the yes-or-no tasks start at the log-odds of a yes, as in a linear model on words. From even odds,
-    /// the many records with the usual answer would move all weights before the few others, whose gradients are clipped,
-    /// could tell the words apart.
-    pub(crate) fn starts_from_base_rates(&self) -> bool {
-        matches!(&self.model, ModelSpec::Mlp(model) if model.hidden.is_empty())
-            && self.data.has_words()
-            && self.training.personal.is_empty()
-            && self.data.label.tasks().iter().any(Task::is_yes_or_no)
-    }
-}
 
 impl Plan {
     /// Returns the number of privacy units that have a label, for each target, and the standard deviation of its noise.

@@ -3,10 +3,11 @@
 
 use tributary_analysis_rounds::account::{Change, ListedIn, MissingValues, Omission, RowAccount};
 
+use super::RowChecks;
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::Plan;
-use crate::spec::{BoundsFrom, DataSpec, FeatureSpec, JobSpec};
+use crate::spec::{BoundsFrom, FeatureSpec, JobSpec};
 
 /// A model is in doubt if this share of the rows is left out as unusable, for one reason.
 const MAX_UNUSABLE_SHARE: f64 = 0.05;
@@ -17,19 +18,19 @@ const MAX_COMPLETE_LIST: usize = 20;
 /// From this share of unlisted cells on, even a selection of values does not fit its column.
 const MAX_UNSELECTED_SHARE: f64 = 0.9;
 
-impl DataSpec {
+impl RowChecks<'_> {
     /// Returns the share of a category's cells that may be unlisted on purpose, or `None` if its list should have all values.
     /// A draft leaves out rare values, a long list may be a selection, and a single value is a flag.
     #[must_use]
     pub fn deliberately_unlisted_share(&self, column: &str) -> Option<f64> {
-        let count = self.features.iter().find_map(|feature| match feature {
+        let count = self.0.features.iter().find_map(|feature| match feature {
             FeatureSpec::Category { column: name, values } if name == column => Some(values.len()),
             _ => None,
         })?;
         if count == 1 {
             Some(f64::INFINITY)
         } else {
-            let is_selection = count > MAX_COMPLETE_LIST || self.bounds_from == BoundsFrom::Table;
+            let is_selection = count > MAX_COMPLETE_LIST || self.0.bounds_from == BoundsFrom::Table;
             is_selection.then_some(MAX_UNSELECTED_SHARE)
         }
     }
@@ -42,7 +43,7 @@ impl DataSpec {
         self.mute_target_changes(&mut misread);
         let min_share = |change, column: &Option<String>| match change {
             // A draft cuts off tails and rare values on purpose.
-            Change::Clamped | Change::Unlisted if self.bounds_from == BoundsFrom::Table => {
+            Change::Clamped | Change::Unlisted if self.0.bounds_from == BoundsFrom::Table => {
                 f64::INFINITY
             }
             Change::Clamped | Change::Unlisted | Change::Unparsable => {
@@ -71,7 +72,7 @@ impl DataSpec {
         let mut misread = account.clone();
         for entry in &mut misread.left_out {
             let is_unusable = match entry.reason {
-                Omission::Unlisted => self.bounds_from == BoundsFrom::Public,
+                Omission::Unlisted => self.0.bounds_from == BoundsFrom::Public,
                 Omission::Unreadable
                 | Omission::UnusableFile
                 | Omission::Invalid
@@ -95,7 +96,7 @@ impl Plan {
         let account =
             self.row_account(spec, state).filter(|_| has_just_counted && !spec.only_evaluates())?;
         let labels = self.label_counts(state).map(|(labels, _)| labels);
-        let mut doubts = spec.data.doubts(&account, labels.as_deref());
+        let mut doubts = RowChecks(&spec.data).doubts(&account, labels.as_deref());
         doubts.extend(self.unlabelled_targets_warning(spec, state));
         let first = doubts.first()?.trim_end_matches('.');
         let others = match doubts.len() - 1 {

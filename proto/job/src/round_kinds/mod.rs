@@ -24,7 +24,7 @@ pub(crate) use evaluation::rules;
 pub use evaluation::{EvaluationPoint, ModelSelection};
 pub(crate) use fairness::gate;
 pub(crate) use outline::{PlanInputs, Releases};
-pub use row_account::DeclaredCounts;
+pub use row_account::{DeclaredCounts, RowChecks};
 
 use std::cell::Cell;
 
@@ -81,31 +81,29 @@ pub(crate) struct Round<'a> {
     pub(crate) deferred_step: Option<&'a Cell<Option<Vec<f32>>>>,
 }
 
-impl Operation {
-    /// Dispatches to the operation's implementation. No other place in this crate does so.
-    fn kind(self) -> &'static dyn OperationKind {
-        match self {
-            Self::Training => &training::Training,
-            Self::Statistics => &statistics::Statistics,
-            Self::Evaluation => &evaluation::Evaluation,
-            Self::Query => &query::Query,
-            Self::Fairness => &fairness::Fairness,
-            Self::Direction => &direction::Direction,
-            Self::Attribution => &attribution::Attribution,
-        }
+/// Dispatches to the operation's implementation. No other place in this crate does so.
+fn rules_of(operation: Operation) -> &'static dyn OperationKind {
+    match operation {
+        Operation::Training => &training::Training,
+        Operation::Statistics => &statistics::Statistics,
+        Operation::Evaluation => &evaluation::Evaluation,
+        Operation::Query => &query::Query,
+        Operation::Fairness => &fairness::Fairness,
+        Operation::Direction => &direction::Direction,
+        Operation::Attribution => &attribution::Attribution,
     }
+}
 
-    /// How much of the state a round of this kind needs.
-    pub(crate) fn state_access(self, plan: &Plan) -> StateAccess {
-        self.kind().state_access(plan)
-    }
+/// How much of the state a round of this kind needs.
+pub(crate) fn state_access(operation: Operation, plan: &Plan) -> StateAccess {
+    rules_of(operation).state_access(plan)
+}
 
-    /// The state after a round of this kind.
-    pub(crate) fn apply(self, round: &Round<'_>) -> ModelState {
-        let mut next = round.state.clone();
-        self.kind().apply(round, &mut next);
-        next
-    }
+/// The state after a round of this kind.
+pub(crate) fn apply(operation: Operation, round: &Round<'_>) -> ModelState {
+    let mut next = round.state.clone();
+    rules_of(operation).apply(round, &mut next);
+    next
 }
 
 impl Plan {

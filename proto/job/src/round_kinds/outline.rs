@@ -8,11 +8,11 @@ use tributary_secagg::Thresholds;
 
 use super::evaluation::counts_once;
 use crate::family::layout::personal::Personal;
-use crate::family::trees::ForestGrower;
 use crate::operation::Operation;
 use crate::plan::{FLOAT_ERROR, OperationPlan, PlanError};
 use crate::spec::JobSpec;
 use crate::spec::schedule::Schedule;
+use crate::trees::ForestGrower;
 use crate::version::Version;
 
 /// Maximum records for which the rounding error of a single running floating-point sum stays within [`FLOAT_ERROR`]. On
@@ -190,7 +190,7 @@ impl PlanInputs<'_> {
     /// Plans either the main operation or the other operations.
     fn plans(&self, main: bool) -> Result<Vec<OperationPlan>, PlanError> {
         let kinds = Operation::ALL.into_iter().filter(|kind| self.is_main(*kind) == main);
-        kinds.filter_map(|kind| kind.kind().plan(self)).collect()
+        kinds.filter_map(|kind| super::rules_of(kind).plan(self)).collect()
     }
 
     /// Whether `kind` is the main operation if the job has it.

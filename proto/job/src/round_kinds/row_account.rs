@@ -122,7 +122,8 @@ impl Plan {
         declared: DeclaredCounts,
     ) -> Vec<String> {
         let min_share = |entry: &Entry<Change>| {
-            spec.data.warning_share(entry.reason, entry.column.as_deref().unwrap_or_default())
+            RowChecks(&spec.data)
+                .warning_share(entry.reason, entry.column.as_deref().unwrap_or_default())
         };
         let missing = if self.main().version.totals_missing_values() {
             MissingValues::Total
@@ -141,10 +142,12 @@ impl Plan {
             let counted_under = self.row_count_plan().map(|(statistics, _)| statistics.version);
             if counted_under.is_some_and(|version| spec.accounts_for_targets(version)) {
                 let labels = self.label_counts(state).map(|(labels, _)| labels);
-                warnings.extend(spec.data.target_cell_warnings(&account, labels.as_deref()));
-                spec.data.mute_target_changes(&mut account);
+                warnings.extend(
+                    RowChecks(&spec.data).target_cell_warnings(&account, labels.as_deref()),
+                );
+                RowChecks(&spec.data).mute_target_changes(&mut account);
             }
-            let role = |name: &str| spec.data.column_role(name);
+            let role = |name: &str| RowChecks(&spec.data).column_role(name);
             warnings.extend(account.change_warnings(min_share, role, listed));
         }
         warnings.extend(self.cut_answers_warning(spec, state));
@@ -256,16 +259,20 @@ impl Plan {
     }
 }
 
-impl DataSpec {
+/// Judges the counts of a row account by what a job's `[data]` section expects.
+#[derive(Debug, Clone, Copy)]
+pub struct RowChecks<'a>(pub &'a DataSpec);
+
+impl RowChecks<'_> {
     /// Returns how the job reads a column, which decides the remedies in a row account's warnings.
     #[must_use]
     pub fn column_role(&self, column: &str) -> ColumnRole {
-        if self.features.iter().any(|one| one.words().is_some() && one.name() == column) {
+        if self.0.features.iter().any(|one| one.words().is_some() && one.name() == column) {
             ColumnRole::Words
-        } else if self.label.has_targets() && self.label.reads(column) {
+        } else if self.0.label.has_targets() && self.0.label.reads(column) {
             ColumnRole::Target
         } else {
-            self.max_windows_per_text.map_or(ColumnRole::Other, ColumnRole::Windows)
+            self.0.max_windows_per_text.map_or(ColumnRole::Other, ColumnRole::Windows)
         }
     }
 
@@ -286,12 +293,12 @@ impl DataSpec {
     /// also see when it predicts. A draft from a table has already reported the rare values that it does not list.
     #[must_use]
     pub fn warning_share(&self, change: Change, column: &str) -> f64 {
-        let targets = self.label.targets();
+        let targets = self.0.label.targets();
         let target =
-            targets.iter().find(|target| self.label.has_targets() && target.column == column);
-        match (change, self.bounds_from) {
+            targets.iter().find(|target| self.0.label.has_targets() && target.column == column);
+        match (change, self.0.bounds_from) {
             (Change::Clamped, BoundsFrom::Table) => DRAFTED_CLAMPED_SHARE,
-            (Change::Clamped, _) if column == self.label.column => CLAMPED_LABEL_SHARE,
+            (Change::Clamped, _) if column == self.0.label.column => CLAMPED_LABEL_SHARE,
             (Change::Clamped | Change::Unparsable | Change::Filled, _) => CLAMPED_SHARE,
             (Change::Unlisted, _) if target.is_some_and(|target| target.codes.is_empty()) => {
                 UNLISTED_SHARE
@@ -301,32 +308,6 @@ impl DataSpec {
             (Change::Unlisted, BoundsFrom::Public) => UNLISTED_SHARE,
             _ => 0.0,
         }
-    }
-}
-
-impl JobSpec {
-    /// Returns the line that takes the place of the account in a training job that counts no rows.
-    #[must_use]
-    pub fn uncounted_rows_note(&self) -> Option<&'static str> {
-        (!self.is_query() && !self.counts_rows()).then(|| {
-            if self.unit() == Unit::Silo {
-                "Rows were not counted, because the job's privacy unit is the agency."
-            } else {
-                "Rows were not checked for values that are left out or changed. To count them, set \
-                 data.row_account = true."
-            }
-        })
-    }
-
-    /// Returns a warning if the job uses only the start of each person's rows or of each text.
-    #[must_use]
-    pub fn first_rows_warning(&self) -> Option<String> {
-        let limit = self.first_records_limit()?;
-        let records = if self.data.has_documents() { "windows" } else { "rows" };
-        let unit = if self.data.person_column.is_some() { "person" } else { "text" };
-        Some(format!(
-            "Only the first {limit} {records} of each {unit} are used. If some have more, set data.row_account = true."
-        ))
     }
 }
 

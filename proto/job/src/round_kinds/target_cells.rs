@@ -6,7 +6,8 @@
 use tributary_analysis_rounds::account::{Change, Counted, Entry, Omission, RowAccount};
 use tributary_value::number::format_thousands;
 
-use crate::spec::{BoundsFrom, DataSpec, printable};
+use super::RowChecks;
+use crate::spec::{BoundsFrom, printable};
 
 /// Something that is wrong with a target's cells.
 struct CellProblem {
@@ -46,7 +47,7 @@ const OF_CODES: &[CellProblem] = &[
     },
 ];
 
-impl DataSpec {
+impl RowChecks<'_> {
     /// Returns the warnings about the cells of several targets. `labels` has each target's number of labels, in the account's
     /// unit. Without it, any such cell causes a warning.
     #[must_use]
@@ -60,7 +61,7 @@ impl DataSpec {
 
     /// Returns those of [`Self::target_cell_warnings`] that are about lost labels. Other codes than the job's may be right.
     pub(super) fn lost_label_warnings(&self, account: &RowAccount, labels: &[f64]) -> Vec<String> {
-        let is_drafted = self.bounds_from == BoundsFrom::Table;
+        let is_drafted = self.0.bounds_from == BoundsFrom::Table;
         self.warn_about_cells(account, Some(labels), |problem| {
             problem.loses_label && !(is_drafted && problem.change == Change::Unlisted)
         })
@@ -72,8 +73,8 @@ impl DataSpec {
         labels: Option<&[f64]>,
         is_wanted: impl Fn(&&CellProblem) -> bool,
     ) -> Vec<String> {
-        let (targets, mut warnings) = (self.label.targets(), Vec::new());
-        for (index, target) in targets.iter().enumerate().filter(|_| self.label.has_targets()) {
+        let (targets, mut warnings) = (self.0.label.targets(), Vec::new());
+        for (index, target) in targets.iter().enumerate().filter(|_| self.0.label.has_targets()) {
             let labels = labels.and_then(|labels| labels.get(index)).copied();
             let problems = if target.codes.is_empty() { OF_CLASSES } else { OF_CODES };
             let warn = |problem: &CellProblem| problem.warning(account, &target.column, labels);
@@ -85,7 +86,7 @@ impl DataSpec {
     /// Sets the changes that [`Self::target_cell_warnings`] covers to zero, so that the account does not warn of them too. Their
     /// entries stay, because the number of entries decides which others stand out from the noise.
     pub(super) fn mute_target_changes(&self, account: &mut RowAccount) {
-        let is_target = |column: &String| self.label.has_targets() && self.label.reads(column);
+        let is_target = |column: &String| self.0.label.has_targets() && self.0.label.reads(column);
         for entry in &mut account.changed {
             if entry.column.as_ref().is_some_and(is_target) {
                 entry.rows.count = 0.0;

@@ -5,7 +5,6 @@ use tributary_dp::{ReleaseParameters, Rounding, Unit, sample_size_bound};
 use super::outline::{PlanInputs, PlanResult};
 use super::{OperationKind, Round, StateAccess, recount};
 use crate::calibration::TAIL_LEN;
-use crate::family::trees::Step;
 use crate::model::centring::Centring;
 use crate::model::state::ModelState;
 use crate::model::{clip_search, scaffold};
@@ -13,6 +12,7 @@ use crate::operation::Operation;
 use crate::plan::recount::RecountPlan;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::training::scaffold::local_step_count;
+use crate::trees::Step;
 
 /// The shortest vector that gets compact encoding by default. A shorter one has under 16 KiB, so compact encoding would add half
 /// a percent of noise to save a few milliseconds.
@@ -226,8 +226,9 @@ pub(crate) fn step(
     let scale = operation.scale_at(state);
     let sum_values = || sum.clone().map(|v| v as f64);
     let share = if spec.training.exact_mean { round.weight_share } else { 1.0 };
-    let (training, divisors) = (&spec.training, (scale, plan.batch * share));
-    let mean = |sum: f64| (sum / (divisors.0 * divisors.1)) as f32;
+    let training = &spec.training;
+    let divisor = scale * (plan.batch * share);
+    let mean = |sum: f64| (sum / divisor) as f32;
     if let Some(deferred) = round.deferred_step {
         let len = next.parameters.len() + spec.shared_values();
         deferred.set(Some(match mapped {
@@ -246,15 +247,9 @@ pub(crate) fn step(
         buffers.extend(values.map(|(at, (before, sum))| (at, before - mean(sum))));
     }
     if let Some(mapped) = mapped {
-        next.apply_training(
-            training,
-            training_round,
-            mapped.iter().copied(),
-            divisors,
-            &pretrained,
-        );
+        next.apply_training(training, training_round, mapped.iter().copied(), divisor, &pretrained);
     } else {
-        next.apply_training(training, training_round, sum_values(), divisors, &pretrained);
+        next.apply_training(training, training_round, sum_values(), divisor, &pretrained);
     }
     for (at, value) in buffers {
         next.parameters[at] = value;

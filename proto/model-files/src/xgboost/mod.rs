@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 use tributary_job::LabelScale;
 use tributary_job::ParameterLayout;
 use tributary_job::family::Trees;
-use tributary_job::family::trees::{Forest, bin_shares};
+use tributary_job::family::trees::Forest;
 use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
+use tributary_job::trees::bin_shares;
 
 use self::categories::Categories;
 pub use self::column::{Column, Inputs};

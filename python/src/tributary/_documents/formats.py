@@ -13,7 +13,7 @@ from pathlib import PurePath
 
 from .text import DAMAGED, MAILBOX, Refused, decode, tidy
 
-#: The programs have the same list, in ``agency-node/data/src/source/format/folder/markup.rs``.
+#: The programs have the same list, in ``agency-node/formats/src/reader/format/folder/markup.rs``.
 EXTENSIONS = "pdf docx docm doc odt rtf html htm xhtml mht mhtml eml msg mbox"
 
 _DOCUMENT_NAME = re.compile(rf"\.({'|'.join(EXTENSIONS.split())})(\.txt)*\Z", re.IGNORECASE)

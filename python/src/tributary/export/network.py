@@ -1,6 +1,6 @@
 """A network as a job holds it: typed steps over one record. Knows no PyTorch.
 
-``proto/job/src/family/graph`` defines the form: every entry here is what stands in the job file.
+``proto/job-spec/src/family/graph`` defines the form: every entry here is what stands in the job file.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ from .trials.rehearsal import check_repeatable, rehearse
 
 #: A metric's function and its bounds.
 Metric = tuple[Score, float, float]
-#: What a job may hold (``proto/job/src/family/graph/loss.rs``).
+#: What a job may hold (``proto/job-spec/src/family/graph/loss.rs``).
 MAX_METRICS = 8
 
 

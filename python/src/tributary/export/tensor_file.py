@@ -34,7 +34,7 @@ from .base import (
 from .network import Network
 from .refusals import ExportError, unsupported
 
-#: What a job may hold (``proto/job/src/family/graph``).
+#: What a job may hold (``proto/job-spec/src/family/graph``).
 MAX_STEPS = MAX_TENSORS = 4096
 MAX_CONSTANTS = 65_536
 MAX_BYTES = 256 * 1024

@@ -60,7 +60,7 @@ impl BaseRelease {
             state: None,
             compared: Vec::new(),
         };
-        let start = Start::for_simulation(&job_hash, &model).with_stages(stages);
+        let start = model.to_simulated_start(&job_hash).with_stages(stages);
         Ok(Some(Self { folder, description, is_simulated, start, model }))
     }
 
@@ -68,7 +68,7 @@ impl BaseRelease {
     #[must_use]
     pub fn compared_with(self, other: &Self) -> Self {
         let model = self.model.compared_with(&other.model);
-        let start = Start::for_simulation(&self.start.job, &model).with_stages(self.start.stages);
+        let start = model.to_simulated_start(&self.start.job).with_stages(self.start.stages);
         Self { start, model, ..self }
     }
 }

@@ -16,7 +16,7 @@ use crate::draws::{stream, uniform_below};
 use crate::error::{SimulationError, write_file};
 use crate::tables::data::{DataDir, all_rows};
 use crate::tables::text_table::{TextTable, add_line, cells};
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 use crate::trainers;
 
 /// Number of reference secrets, which appear in no training table.
@@ -215,7 +215,7 @@ fn read_template_row(
     path: &std::path::Path,
     job: &JobSpec,
 ) -> Result<(Columns, Vec<Vec<u8>>), SimulationError> {
-    let file = TableFile::plain(path);
+    let file = LocalRecords::plain(path);
     let mut reader = TextTable::open(&file)?;
     let text = job.data.text.as_ref().map_or("", |text| &text.column);
     let text = reader.column_index(text)?;
@@ -233,7 +233,7 @@ fn append(
     record: &[Vec<u8>],
     times: usize,
 ) -> Result<(), SimulationError> {
-    let file = TableFile::plain(path);
+    let file = LocalRecords::plain(path);
     let mut reader = TextTable::open(&file)?;
     let mut text = Vec::new();
     add_line(reader.names(), &mut text);

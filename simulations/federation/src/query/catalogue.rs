@@ -18,7 +18,7 @@ use super::files::{Tables, entries};
 use crate::error::SimulationError;
 use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::tables::user_tables::{
-    NumberColumns, TableFile, TableFormat, has_table_name, with_options,
+    LocalRecords, NumberColumns, TableFormat, has_table_name, with_options,
 };
 
 /// One agency's table.
@@ -248,7 +248,7 @@ fn header_has_column(header: &[String], name: &str) -> bool {
 }
 
 fn write_rows(
-    files: &[(String, TableFile)],
+    files: &[(String, LocalRecords)],
     headers: &[Vec<String>],
     columns: &[&str],
     site: &str,

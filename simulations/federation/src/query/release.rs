@@ -32,7 +32,7 @@ pub(super) fn calibrate(
 ) -> Result<(), SimulationError> {
     let (job, declared) = simulated_job(spec, agencies, rows)?;
     spec.noise_multiplier =
-        job.noise_for_epsilon(&declared, epsilon).map_err(SimulationError::settings)?;
+        Plan::noise_for_epsilon(&job, &declared, epsilon).map_err(SimulationError::settings)?;
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use rand_core::{CryptoRng, RngCore};
 use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::DataError;
 use tributary_data::query::{self, QuerySums};
+use tributary_data::records::Records;
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting};
 use tributary_data::source::{Notes, Table};
@@ -18,7 +19,7 @@ use super::rows::StrictTable;
 use super::survey::{TableSurvey, survey_table};
 use crate::error::SimulationError;
 use crate::tables::spellings::respelled_warning;
-use crate::tables::user_tables::{TableFile, TableFormat, with_options};
+use crate::tables::user_tables::{LocalRecords, TableFormat, with_options};
 
 /// Returns the phrase by which `AgencyTable::remarks` name a column. A column's remarks are found by searching for this
 /// phrase.
@@ -30,7 +31,7 @@ pub(super) fn column_label(name: &str) -> String {
 #[derive(Debug, Clone)]
 pub(super) struct AgencyTable {
     pub(super) agency: String,
-    file: TableFile,
+    file: LocalRecords,
     /// Notes for the table's owner.
     pub(super) remarks: Vec<String>,
 }
@@ -70,7 +71,7 @@ impl AgencyTable {
     }
 
     /// Returns the file, and how it is read.
-    pub(super) fn file(&self) -> &TableFile {
+    pub(super) fn file(&self) -> &LocalRecords {
         &self.file
     }
 
@@ -147,7 +148,9 @@ impl AgencyTable {
         let table = Self { agency: self.agency.clone(), file: file.map_err(with_name)?, remarks };
         let (survey, notes) = table.read(columns, limits).map_err(|e| self.table_error(&e))?;
         let remarks = self.stray_quote_note(&notes).into_iter().chain(table.remarks).collect();
-        let file = table.file.with_csv_dialect(notes.dialect);
+        let file = table
+            .file
+            .map(|records| notes.dialect.into_iter().fold(records, Records::with_csv_dialect));
         Ok((Self { agency: table.agency, file, remarks }, survey))
     }
 
@@ -266,7 +269,7 @@ impl AgencyTable {
         table: Box<dyn Table + 'a>,
         person: Option<&str>,
     ) -> StrictTable<'a> {
-        let has_rules = self.file.has_mapping_rules();
+        let has_rules = self.file.mapping().has_rules();
         let table = if has_rules {
             Box::new(self.file.apply_mapping(table).with_person_column(person))
         } else {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use tributary_data::{Dataset, Skipped};
 use tributary_decisions::{Reasoned, shorten};
 use tributary_job::JobSpec;
+use tributary_job::RowChecks;
 use tributary_job::account::{Change, Entry, Omission, RowAccount};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
 use tributary_training::scoring::network_targets::{NetworkTarget, labelled_rows};
@@ -19,7 +20,7 @@ use crate::tables::partition::test_table;
 use crate::tables::site_differences;
 use crate::tables::spellings::respelled_warning;
 use crate::tables::text_table::TextTable;
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 
 /// A warning is given if at least this fraction of an agency's cells is missing in a column that the model predicts.
 const MISSING_TARGET_SHARE: f64 = 0.05;
@@ -80,11 +81,12 @@ impl Tables {
         let (unlabelled, labels) =
             (unlabelled_targets_warning(spec, &names, &target_labels), self.accounted_labels(spec));
         warnings.extend(unlabelled.clone());
-        warnings.extend(spec.target_cell_warnings(&account, Some(&labels)));
+        warnings.extend(RowChecks(spec).target_cell_warnings(&account, Some(&labels)));
         // Rows with unlisted labels are left out only if the scenario asks for it.
         let mut unasked = account.clone();
         unasked.left_out.retain(|entry| entry.reason != Omission::Unlisted);
-        doubts.extend(spec.doubts(&unasked, Some(&labels)).into_iter().chain(unlabelled));
+        doubts
+            .extend(RowChecks(spec).doubts(&unasked, Some(&labels)).into_iter().chain(unlabelled));
         warnings.extend(self.text_warnings(spec));
         warnings.extend(self.vector_warning(spec));
         warnings.extend(self.spelling_warning(spec));
@@ -108,7 +110,7 @@ impl Tables {
                 reason => matches!(reason, Change::Sampled | Change::UnknownTokens),
             }
         });
-        warnings.extend(spec.account_warnings(&others));
+        warnings.extend(RowChecks(spec).account_warnings(&others));
         warnings.extend(self.test_table_warnings(job, &account)?);
         warnings.extend(test_table::find_warnings(job, data)?);
         let mut short_warnings = warnings.clone();
@@ -176,7 +178,7 @@ impl Tables {
                 .iter()
                 .find(|other| (other.reason, &other.column) == (entry.reason, &entry.column));
             let known = same.map_or(0.0, |same| same.rows.count / training.used.count);
-            job.data
+            RowChecks(&job.data)
                 .warning_share(entry.reason, entry.column.as_deref().unwrap_or_default())
                 .max(2.0 * known)
         };
@@ -200,7 +202,7 @@ impl Tables {
                 let (rows, column) = (entry.rows.count, entry.column.unwrap_or_default());
                 format!("{name}: {column} is beyond the bounds of training in {rows} of {} rows, and is scored with its real values", table.len())
             }));
-            let found = job.data.account_warnings(&account);
+            let found = RowChecks(&job.data).account_warnings(&account);
             warnings.extend(found.iter().map(|warning| format!("{name}: {warning}")));
         }
         Ok(warnings)
@@ -376,7 +378,9 @@ impl Tables {
                 return Err(self.no_match_error(data, column, problem));
             }
             let share = unlisted as f64 / (listed + unlisted).max(1) as f64;
-            if share >= spec.warning_share(Change::Unlisted, column) && !is_reported(column) {
+            if share >= RowChecks(spec).warning_share(Change::Unlisted, column)
+                && !is_reported(column)
+            {
                 let text = format!(
                     "{:.0} % of {column} is in none of the job's categories, so the model ignores those cells",
                     100.0 * share
@@ -417,7 +421,7 @@ impl Tables {
             else {
                 continue;
             };
-            let warning_share = spec.warning_share(Change::Clamped, &column);
+            let warning_share = RowChecks(spec).warning_share(Change::Clamped, &column);
             let count_clamped =
                 |data: &Dataset| data.clamped().get(at).copied().unwrap_or_default();
             let (mut count, mut cells, mut agencies) = (0, 0, Vec::new());
@@ -503,7 +507,7 @@ impl Tables {
         const MAX_EXAMPLES: usize = 20;
         let (mut found, mut scratch) = (BTreeSet::new(), Vec::new());
         for (agency, _) in &self.silos {
-            let file = TableFile::plain(&data.train(agency));
+            let file = LocalRecords::plain(&data.train(agency));
             let mut reader = TextTable::open_columns(&file, &[column])?;
             while let Some(row) = reader.next()?.filter(|_| found.len() < MAX_EXAMPLES) {
                 let cell = row.cell(0).text(&mut scratch);

@@ -17,7 +17,7 @@ use crate::error::SimulationError;
 use crate::tables::source_rows;
 use crate::tables::text_table::DroppedRows;
 use crate::tables::text_table::TextTable;
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 
 /// Name of the subfolder with public files, such as tokenizers and base models.
 pub const ASSETS: &str = "assets";
@@ -87,10 +87,10 @@ impl DataDir {
     pub(crate) fn with_dropped_rows(
         self,
         dropped_rows: DroppedRows,
-        table: Option<&TableFile>,
+        table: Option<&LocalRecords>,
     ) -> Self {
         let mut filter_columns = Vec::new();
-        if let Some(mapping) = table.map(TableFile::mapping) {
+        if let Some(mapping) = table.map(|table| table.mapping()) {
             filter_columns.extend_from_slice(mapping.filter_columns());
             filter_columns.extend(mapping.has_periods().then(|| "the period".to_owned()));
             filter_columns.extend(mapping.has_versions().then(|| "a later version".to_owned()));
@@ -166,7 +166,7 @@ impl DataDir {
     /// As [`DataDir::load`].
     pub fn load_whole(&self, path: &Path, spec: &DataSpec) -> Result<Dataset, SimulationError> {
         let read = Dataset::load_tolerant(path, &for_testing(spec), &self.assets());
-        Ok(read.map_err(|e| TableFile::plain(path).explain_error(&e))?.0)
+        Ok(read.map_err(|e| LocalRecords::plain(path).explain_error(&e))?.0)
     }
 
     /// Reads each agency's own test rows: its part of the common test table, or else the `test.csv` in its folder. An
@@ -239,7 +239,7 @@ impl DataDir {
     /// If the table cannot be read.
     pub fn person_positions(&self, table: &Path) -> Result<Option<Vec<f64>>, SimulationError> {
         let Some(column) = &self.person_column else { return Ok(None) };
-        let file = TableFile::plain(table);
+        let file = LocalRecords::plain(table);
         let mut reader = TextTable::open_columns(&file, &[column.as_str()])?;
         let (mut positions, mut scratch) = (Vec::new(), Vec::new());
         while let Some(row) = reader.next()? {
@@ -332,7 +332,7 @@ impl Tables {
         let Some((agency, _)) = self.silos.first().filter(|_| job.data.text.is_some()) else {
             return Ok(None);
         };
-        let file = TableFile::plain(&self.data.train(agency));
+        let file = LocalRecords::plain(&self.data.train(agency));
         let shown =
             file.open().and_then(|mut table| preview(table.as_mut(), &job.data, &self.assets));
         shown.map_err(|error| file.explain_error(&error))
@@ -393,7 +393,7 @@ fn load_with_counts(
     assets: &Assets,
 ) -> Result<(Dataset, Skipped), SimulationError> {
     let read = Dataset::load_csv_with_counts(path, spec, assets);
-    read.map_err(|e| TableFile::plain(path).explain_error(&e))
+    read.map_err(|e| LocalRecords::plain(path).explain_error(&e))
 }
 
 /// Returns the error for a missing table, which describes the expected folder layout.

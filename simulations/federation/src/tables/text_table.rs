@@ -4,6 +4,7 @@
 //! how rows are used.
 
 use std::collections::{BTreeSet, HashSet};
+use std::io::{self, BufRead};
 
 use serde_json::{Map, Value};
 use tributary_data::DataError;
@@ -13,7 +14,7 @@ use tributary_data::source::{Cell, Defect, JsonLines, Number, Row, Table, column
 
 use crate::error::SimulationError;
 use crate::tables::partition::UsedColumns;
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 
 /// The numbers of rows that a table's copy lacks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,7 +37,7 @@ impl std::ops::AddAssign for DroppedRows {
 
 /// A table that is read once, from the first row to the last.
 pub struct TextTable<'a> {
-    file: &'a TableFile,
+    file: &'a LocalRecords,
     table: MappedTable<'a>,
     names: Vec<String>,
     /// Indices of the derived columns, which the mapping computes from other columns.
@@ -48,17 +49,19 @@ pub struct TextTable<'a> {
 impl<'a> TextTable<'a> {
     /// Opens a file and selects all columns: those in the file, and those that the mapping derives. Formatted numbers
     /// become plain numbers in the columns for which the file's mapping gives a number format.
-    pub fn open(file: &'a TableFile) -> Result<Self, SimulationError> {
+    pub fn open(file: &'a LocalRecords) -> Result<Self, SimulationError> {
         let mut table = file.open().map_err(|e| file.explain_error(&e))?;
         let JsonFields { names, nested } = match table.names() {
             Some(names) => JsonFields { names: file.with_pixel_names(names), nested: Vec::new() },
             None => JsonFields::from_parts(file)?,
         };
         let mut names = select_all(table.as_mut(), names).map_err(|e| file.explain_error(&e))?;
-        let is_new =
-            |name: &&str| names.iter().all(|existing| file.find_derived(existing) != Some(*name));
+        let is_new = |name: &&str| {
+            names.iter().all(|existing| file.mapping().mapped_name(existing) != Some(*name))
+        };
         let derived: Vec<String> =
-            file.derived_columns().filter(is_new).map(str::to_owned).collect();
+            file.mapping().columns().filter(is_new).map(str::to_owned).collect();
+        names.retain(|name| file.mapping().offers(name));
         names.extend(derived);
         Ok(Self { nested_fields: nested, ..Self::from_table(file, table, names)? })
     }
@@ -66,30 +69,31 @@ impl<'a> TextTable<'a> {
     /// Opens a file and selects its `used` columns. They may include the names of a folder's files, which a job may use
     /// as its key.
     pub(crate) fn open_for_copy(
-        file: &'a TableFile,
+        file: &'a LocalRecords,
         used: &UsedColumns,
     ) -> Result<Self, SimulationError> {
         let table = Self::open(file)?;
-        let file_name = file.has_file_per_row().then_some(tributary_data::source::FILE_NAME);
+        let file_name = file.has_file_per_record().then_some(tributary_data::source::FILE_NAME);
         let names = table.names.iter().map(String::as_str).chain(file_name);
         Self::open_columns(file, &used.select(names))
     }
 
     /// Opens a file and selects only `columns`. An empty selection suffices for counting rows.
-    pub fn open_columns(file: &'a TableFile, columns: &[&str]) -> Result<Self, SimulationError> {
+    pub fn open_columns(file: &'a LocalRecords, columns: &[&str]) -> Result<Self, SimulationError> {
         let table = file.open().map_err(|e| file.explain_error(&e))?;
         Self::from_table(file, table, columns.iter().map(|column| (*column).to_owned()).collect())
     }
 
     fn from_table(
-        file: &'a TableFile,
+        file: &'a LocalRecords,
         table: Box<dyn Table>,
         names: Vec<String>,
     ) -> Result<Self, SimulationError> {
         let mut table = file.apply_mapping(table);
         table.select(&names).map_err(|e| file.explain_error(&e))?;
-        let derived =
-            (0..names.len()).filter(|at| file.find_derived(&names[*at]).is_some()).collect();
+        let derived = (0..names.len())
+            .filter(|at| file.mapping().mapped_name(&names[*at]).is_some())
+            .collect();
         Ok(Self { file, table, names, derived, nested_fields: Vec::new(), row: Row::default() })
     }
 
@@ -109,7 +113,7 @@ impl<'a> TextTable<'a> {
         DroppedRows {
             filtered: notes.filtered,
             non_records: notes.non_record_count(),
-            unusable_files: self.file.unusable_files(),
+            unusable_files: self.file.read_options().omitted_files.len() as u64,
         }
     }
 
@@ -179,10 +183,11 @@ struct JsonFields {
 
 impl JsonFields {
     /// Returns the fields of all files of a table.
-    fn from_parts(file: &TableFile) -> Result<Self, SimulationError> {
+    fn from_parts(file: &LocalRecords) -> Result<Self, SimulationError> {
         let (mut names, mut known, mut nested) = (Vec::new(), HashSet::new(), BTreeSet::new());
-        for part in file.parts() {
-            let fields = json_lines_columns(&part)?;
+        for part in file.file_contents() {
+            let part = part.map_err(|e| file.explain_error(&e))?;
+            let fields = json_lines_columns(part).map_err(SimulationError::io(file.path()))?;
             names.extend(fields.names.into_iter().filter(|name| known.insert(name.clone())));
             nested.extend(fields.nested);
         }
@@ -193,10 +198,10 @@ impl JsonFields {
 
 /// Returns the fields of a JSON lines file in order of first appearance. Malformed lines are reported later, when they
 /// are read.
-fn json_lines_columns(file: &TableFile) -> Result<JsonFields, SimulationError> {
-    let mut lines = JsonLines::new(file.bytes().map_err(|e| file.explain_error(&e))?);
+fn json_lines_columns(file: impl BufRead) -> io::Result<JsonFields> {
+    let mut lines = JsonLines::new(file);
     let (mut names, mut known, mut nested) = (Vec::new(), HashSet::new(), BTreeSet::new());
-    while let Some(line) = lines.next_record().map_err(SimulationError::io(file.path()))? {
+    while let Some(line) = lines.next_record()? {
         let Ok(object) = serde_json::from_slice::<Map<String, Value>>(line) else { continue };
         for (name, cell) in object {
             if cell.is_object() {
@@ -243,7 +248,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("table.csv");
         std::fs::write(&path, text).unwrap();
-        let file = TableFile::plain(&path);
+        let file = LocalRecords::plain(&path);
         let mut reader = TextTable::open(&file)?;
         let mut out = Vec::new();
         add_line(reader.names(), &mut out);
@@ -278,7 +283,7 @@ mod tests {
         let path = dir.path().join("table.jsonl");
         let text = "{\"b\": 1, \"a\": \"x\"}\n{\"a\": \"y\", \"c\": 0.5, \"more\": {\"d\": 1}}\n";
         std::fs::write(&path, text).unwrap();
-        let file = TableFile::plain(&path);
+        let file = LocalRecords::plain(&path);
         let mut reader = TextTable::open(&file).unwrap();
         let mut names = reader.names().to_vec();
         let row = reader.next().unwrap().map(cells).unwrap();
@@ -303,7 +308,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("table.csv");
         std::fs::write(&path, "Größe,b\n1,2\n3,4\n").unwrap();
-        let file = TableFile::plain(&path);
+        let file = LocalRecords::plain(&path);
         let reader = TextTable::open(&file).unwrap();
         assert_eq!(
             (reader.column_index("b").unwrap(), reader.column_index("GRÖßE").unwrap()),

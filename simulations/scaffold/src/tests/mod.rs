@@ -10,6 +10,7 @@ mod targets;
 
 use std::fmt::Write as _;
 
+use clap::Parser;
 use tributary_drafting::{EpsilonTarget, Kind};
 use tributary_job::JobSpec;
 use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
@@ -46,42 +47,16 @@ fn patients() -> String {
 }
 
 fn options(table: &Path, target: &str) -> Options {
+    #[derive(Parser)]
+    struct New {
+        #[command(flatten)]
+        options: Options,
+    }
+    let words = ["new", "table", "--target", target, "--epsilon", "1.5", "--family", "mlp"];
     Options {
         table: table.to_owned(),
-        target: vec![target.to_owned()],
-        text: Vec::new(),
-        codes: None,
-        multilabel: Vec::new(),
-        network: None,
-        describe: false,
-        base: None,
-        prompt: None,
-        context: None,
-        is_evaluation: false,
-        test: None,
-        lists: Default::default(),
-        detail: Default::default(),
-        duration: None,
-        event: None,
-        positive: None,
-        keep: Vec::new(),
-        ignore: Vec::new(),
-        category: Vec::new(),
-        number: Vec::new(),
-        strings: Vec::new(),
-        keep_all: false,
-        site: None,
-        person: None,
-        kind: None,
-        exposure: None,
-        epsilon: EpsilonTarget(Some(1.5)),
-        family: Some("mlp".to_owned()),
         out: Some(table.with_file_name("new")),
-        replace: false,
-        settings: Vec::new(),
-        unset: Vec::new(),
-        hours: None,
-        tables: TableFormat::default(),
+        ..New::parse_from(words).options
     }
 }
 
@@ -151,8 +126,8 @@ fn every_column_is_read_or_left_out_with_a_reason() {
 #[test]
 fn multiclass_target_filters_out_rows_without_a_label() {
     let (job, text, _dir) = draft_job("p.csv", &patients(), |options| {
-        options.target = vec!["mood".to_owned()];
-        options.epsilon = EpsilonTarget(None);
+        options.draft.target = vec!["mood".to_owned()];
+        options.draft.epsilon = Some(EpsilonTarget(None));
     });
     let LabelValues::Classes(classes) = &job.data.label.values else { panic!() };
     assert_eq!((classes.len(), job.privacy.mode), (3, PrivacyMode::None));
@@ -173,7 +148,7 @@ fn job_is_drafted_from_json_lines() {
         })
         .collect();
     let (job, text, dir) =
-        draft_job("p.jsonl", &lines, |options| options.person = Some("who".to_owned()));
+        draft_job("p.jsonl", &lines, |options| options.draft.person = Some("who".to_owned()));
     assert_eq!((job.privacy.mode, job.data.features.len()), (PrivacyMode::Person, 1));
     assert!(text.contains("table = \"../p.jsonl\""), "{text}");
     assert_loads(&dir, &job);
@@ -185,11 +160,11 @@ fn duration_option_drafts_a_time_to_event_job() {
         format!("{},{},{}\n", index / 3 % 50, 1 + index * 7 % 90, ["No", "yes"][index as usize % 2])
     };
     let text = format!("x,weeks,came back\n{}", (0..600).map(row).collect::<String>());
-    let set_duration = |options: &mut Options| options.duration = Some("WEEKS".to_owned());
+    let set_duration = |options: &mut Options| options.draft.duration = Some("WEEKS".to_owned());
     for family in ["trees", "cox"] {
         let (job, text, _dir) = draft_job("p.csv", &text, |options| {
             set_duration(options);
-            options.family = Some(family.to_owned());
+            options.draft.family = Some(family.to_owned());
         });
         assert_eq!(job.data.label.duration.as_deref(), Some("weeks"));
         let ends = job.model.family().intervals();
@@ -208,7 +183,8 @@ fn duration_option_drafts_a_time_to_event_job() {
         ("weeks", "weeks", "trees", "--target and --duration both name"),
     ] {
         let mut options = options(&path, target);
-        (options.duration, options.family) = (Some(duration.to_owned()), Some(family.to_owned()));
+        (options.draft.duration, options.draft.family) =
+            (Some(duration.to_owned()), Some(family.to_owned()));
         let error = write(&options).unwrap_err().to_string();
         assert!(error.contains(expected), "{target}, {duration}: {error}");
     }
@@ -256,7 +232,7 @@ fn drivers() -> String {
 #[test]
 fn category_values_keep_their_original_spelling() {
     let (job, text, dir) =
-        draft_job("p.csv", &drivers(), |options| options.target = vec!["died".to_owned()]);
+        draft_job("p.csv", &drivers(), |options| options.draft.target = vec!["died".to_owned()]);
     let category = |column: &str, values: &[&str]| FeatureSpec::Category {
         column: column.into(),
         values: values.iter().map(|value| (*value).to_owned()).collect(),
@@ -276,7 +252,7 @@ fn category_values_keep_their_original_spelling() {
     assert!(text.contains("rows = \"not missing(`died`) and not in(`died`, 'NA')\""), "{text}");
     assert_loads(&dir, &job);
     let (job, ..) =
-        draft_job("p.csv", &drivers(), |options| options.target = vec!["airbag".to_owned()]);
+        draft_job("p.csv", &drivers(), |options| options.draft.target = vec!["airbag".to_owned()]);
     let LabelValues::Classes(classes) = &job.data.label.values else { panic!() };
     assert_eq!(classes, &["front", "none", "side"]);
 }
@@ -285,7 +261,7 @@ fn category_values_keep_their_original_spelling() {
 fn count_target_is_detected_and_can_be_overridden() {
     let label = |change: fn(&mut Options)| {
         let (job, text, dir) = draft_job("p.csv", &drivers(), |options| {
-            options.target = vec!["crashes".to_owned()];
+            options.draft.target = vec!["crashes".to_owned()];
             change(options);
         });
         assert_loads(&dir, &job);
@@ -293,7 +269,7 @@ fn count_target_is_detected_and_can_be_overridden() {
     };
     let (label_spec, _) = label(|_| {});
     assert_eq!((label_spec.values, label_spec.exposure), (LabelValues::Count { max: 9.0 }, None));
-    let (label_spec, text) = label(|options| options.exposure = Some("EXPOSURE".to_owned()));
+    let (label_spec, text) = label(|options| options.draft.exposure = Some("EXPOSURE".to_owned()));
     assert_eq!(
         (label_spec.values, label_spec.exposure),
         (LabelValues::Count { max: 9.0 }, Some("exposure".into()))
@@ -301,17 +277,18 @@ fn count_target_is_detected_and_can_be_overridden() {
     assert!(text.contains("# Non-negative integers are modelled as counts"), "{text}");
     assert!(text.contains("#   exposure: holds the exposure"), "{text}");
     assert!(text.contains("rows = \"`exposure` > 0\""), "{text}");
-    let (label_spec, _) = label(|options| options.kind = Some(Kind::Number));
+    let (label_spec, _) = label(|options| options.draft.kind = Some(Kind::Number));
     assert_eq!(label_spec.values, LabelValues::Number { min: 0.0, max: 9.0 });
-    let (label_spec, _) = label(|options| options.kind = Some(Kind::Classes));
+    let (label_spec, _) = label(|options| options.draft.kind = Some(Kind::Classes));
     assert!(matches!(label_spec.values, LabelValues::Classes(classes) if classes.len() == 5));
 
     let error_for = |target: &str, exposure: Option<&str>| {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("p.csv");
         std::fs::write(&path, drivers()).unwrap();
-        let exposure = exposure.map(str::to_owned);
-        let options = Options { kind: Some(Kind::Count), exposure, ..options(&path, target) };
+        let mut options = options(&path, target);
+        options.draft.kind = Some(Kind::Count);
+        options.draft.exposure = exposure.map(str::to_owned);
         write(&options).unwrap_err().to_string()
     };
     assert!(error_for("exposure", None).contains("counts are non-negative integers"));
@@ -345,10 +322,21 @@ fn a_category_that_is_not_utf8_needs_its_encoding() {
 fn hours_write_a_shorter_schedule_into_the_job() {
     let draft = |hours| {
         draft_job("p.csv", &drivers(), |options| {
-            (options.target, options.family) = (vec!["died".to_owned()], Some("mlp".to_owned()));
-            options.hours = Some(hours);
+            (options.draft.target, options.draft.family) =
+                (vec!["died".to_owned()], Some("mlp".to_owned()));
+            options.changes.hours = Some(hours);
         })
     };
     let [(usual, ..), (fitted, ..)] = [1.0, 3.0 / 3600.0].map(draft);
     assert!(fitted.training.rounds < usual.training.rounds);
+}
+
+#[test]
+fn set_reaches_every_key_of_the_scenario_that_the_job_lacks() {
+    let (job, text, _dir) = draft_job("p.csv", &patients(), |options| {
+        let settings = ["protocol=full", "rounds=7", "data.row_account=false"];
+        options.changes.settings = settings.map(|setting| setting.parse().unwrap()).into();
+    });
+    assert!(text.contains("protocol = \"full\"") && text.contains("\nrounds = 7"), "{text}");
+    assert!(!job.data.row_account);
 }

@@ -115,7 +115,7 @@ fn audit_subject(args: &AuditArgs) -> Result<Subject> {
     let (job, declared) = match (&args.job, &args.scenario) {
         (Some(path), _) => {
             let job = load_job(path)?;
-            let base = tributary_scenario_loader::pretrained::find(path, &mut |_| ())?;
+            let base = tributary_pinning::find(path, &mut |_| ())?;
             assets = base.map(|base| base.folder);
             let assumed = vec![ASSUMED_RECORDS; job.agencies.len()];
             let declared = Some(args.declared.clone()).filter(|d| !d.is_empty());

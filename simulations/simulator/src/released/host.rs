@@ -10,11 +10,12 @@ use tributary_job::family::pretrained::BaseFiles;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::reading::ReadingRules;
+use tributary_pinning::base_folder;
 use tributary_results::results_folder::{self, RunFolder};
-use tributary_scenario_loader::pretrained::base_folder;
 use tributary_training::Trainer;
 
 use super::errors::to_inference_error;
+use super::tables::AppliedModel;
 use super::tables::TableOptions;
 
 /// A machine on which the user names the model's file and the tables.
@@ -62,12 +63,17 @@ impl Host for Workstation<'_> {
 
     fn read_table(
         &self,
-        table: (&Path, Rows),
-        model: (&ModelSpec, &DataSpec),
+        (path, rows): (&Path, Rows),
+        (model, spec): (&ModelSpec, &DataSpec),
         rules: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
-        self.tables.read(table, (self.model_folder(), rules), model, read)
+        self.tables.read(
+            path,
+            rows,
+            AppliedModel { folder: self.model_folder(), rules, model, spec },
+            read,
+        )
     }
 
     fn record_assets(&self, folder: &Path, assets: &Assets) -> Result<(), InferenceError> {

@@ -13,7 +13,7 @@ use tributary_data::source::Description;
 use tributary_data::source::survey::Expectation;
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::tables::user_tables::{
-    NumberColumns, TableFile, TableFormat, read_in_any_format, rules_of, with_options,
+    LocalRecords, NumberColumns, TableFormat, read_in_any_format, rules_of, with_options,
 };
 use tributary_inference::{
     InferenceError, ReadSource, Rows, Source, explain_error, records_with_detected_format,
@@ -38,6 +38,16 @@ pub struct TableOptions {
     /// Format settings that cannot be detected from the table.
     #[command(flatten)]
     pub format: TableFormat,
+}
+
+/// The model for which a table is read.
+#[derive(Clone, Copy)]
+pub(super) struct AppliedModel<'a> {
+    pub(super) folder: &'a Path,
+    /// The reading rules in the model's file.
+    pub(super) rules: Option<&'a ReadingRules>,
+    pub(super) model: &'a ModelSpec,
+    pub(super) spec: &'a DataSpec,
 }
 
 impl TableOptions {
@@ -67,14 +77,15 @@ impl TableOptions {
         })
     }
 
-    /// Passes the table at `path` to `read`, for the model in `model_folder`, whose file has these `rules`.
+    /// Passes the table at `path` to `read`.
     pub(super) fn read(
         &self,
-        (path, rows): (&Path, Rows),
-        (model_folder, rules): (&Path, Option<&ReadingRules>),
-        (model, spec): (&ModelSpec, &DataSpec),
+        path: &Path,
+        rows: Rows,
+        applied: AppliedModel<'_>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
+        let AppliedModel { folder: model_folder, rules, model, spec } = applied;
         let card = self.card.as_deref().map(read_card).transpose()?;
         let of_run = TableFormat::from_reading_rules(rules, model_folder, path)
             .map_err(to_inference_error)?;
@@ -93,13 +104,13 @@ impl TableOptions {
             let file = match rows {
                 Rows::All => {
                     let format = format.clone().isolating_rows();
-                    format.detect_file_format(path, &numbers)?.with_blank_rows()
+                    format.detect_file_format(path, &numbers)?.map(Records::with_blank_rows)
                 }
                 Rows::Records => format.detect_file_format(path, &numbers)?,
             };
             // A named card takes the place of the one beside the table.
             let named = format.fallback_card().filter(|_| card.is_some());
-            let file = named.into_iter().fold(file, TableFile::with_codebook);
+            let file = named.into_iter().fold(file, LocalRecords::with_codebook);
             let file = DetectedFile { file, needs_setting: Cell::new(false) };
             read(&file).map_err(|error| match error {
                 InferenceError::Data(problem) if file.needs_setting.get() => {
@@ -114,7 +125,7 @@ impl TableOptions {
 
 /// A file whose format has been detected.
 struct DetectedFile {
-    file: TableFile,
+    file: LocalRecords,
     /// Whether the last error asked for a format setting.
     needs_setting: Cell<bool>,
 }

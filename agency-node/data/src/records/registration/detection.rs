@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use super::{MissingSettings, resolve_columns};
 use crate::DataError;
 use crate::mapping::Mapping;
+use crate::source::column_format::ColumnFormat;
 use crate::source::survey::{
     Ambiguity, Expectation, Findings, Notation, Setting, select_all, survey_expecting,
 };
@@ -60,6 +61,10 @@ pub fn detect_formats(
     // No column types are stored that could stand in for a format.
     found.optional.clear();
     resolve_columns(mapping, &mut found, &mut MissingSettings::default());
+    if !mapping.infers_formats() && expected.stated != ColumnFormat::default() {
+        let open = found.columns.iter().filter(|name| is_open(name));
+        found.column_formats.extend(open.map(|name| (name.clone(), expected.stated.clone())));
+    }
     found.column_formats.retain(|name, _| is_wanted(name));
     found.possible_thousands.retain(|name, _| is_open(name));
     found.trailing_minus.retain(|name| is_wanted(name));

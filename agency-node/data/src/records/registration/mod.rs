@@ -6,15 +6,17 @@
 //! file's structure, and gives declared settings precedence over inferred ones.
 
 mod detection;
+pub(super) mod stated;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::spec::DataSpec;
 
 pub use self::detection::detect_formats;
+use self::stated::{StatedColumns, is_digits};
 use super::Records;
 use super::changes::numeric_job_columns;
-use super::non_records::{examine_rows, uncalculated_problem};
+use super::non_records::{examine_rows, layout_warnings, uncalculated_problem};
 use crate::DataError;
 use crate::error::UNCLOSED_QUOTE;
 use crate::mapping::{Mapping, MappingError};
@@ -23,7 +25,7 @@ use crate::source::non_records::{Depth, NonRecords};
 use crate::source::survey::{Expectation, Findings, MAX_KEYS, Setting};
 use crate::source::{
     ColumnType, CsvDialect, Format, PositionEvidence, Positions, Quoting, TransactionLog,
-    column_key, missing_key_warning, part_encoding_problem,
+    column_key, part_encoding_problem,
 };
 
 /// Where the setting for rows that are not records belongs.
@@ -164,13 +166,9 @@ impl Records {
             if let Some(problem) = uncalculated_problem(&rows.uncalculated) {
                 return Err(DataError::Unsupported(problem).into());
             }
-            remarks.extend(rows.skipped.map(|skipped| skipped.to_string()));
-            let warnings = rows
-                .merged_cells_warning()
-                .into_iter()
-                .chain(rows.skipped_records_warning())
-                .chain(missing_key_warning(&self.path, &options));
-            remarks.extend(warnings.map(|text| format!("warning: {text}")));
+            remarks.extend(rows.skipped.iter().map(|skipped| skipped.to_string()));
+            let warnings = layout_warnings(&self.path, &options, &rows);
+            remarks.extend(warnings.iter().map(|text| format!("warning: {text}")));
             if let Some(found) = rows.found {
                 return Err(RegistrationError::NonRecords(Box::new(found)));
             }
@@ -178,6 +176,11 @@ impl Records {
             let problem =
                 "applies only to a table in a file: use `rows` to leave out other records";
             return Err(DataError::from(MappingError::new("file.skip_rows", problem)).into());
+        }
+        if !self.has_inferred_formats() && *self.mapping.stated_format() != ColumnFormat::default()
+        {
+            let problem = "`decimal` and `date` apply only to a table in a file: declare a column's format under [written.NAME]";
+            return Err(DataError::from(MappingError::new("file", problem)).into());
         }
         let findings = self.survey_with(options, expected, is_settled);
         let mut findings = findings.map_err(|error| self.to_registration_error(error))?;
@@ -193,7 +196,9 @@ impl Records {
         let Registration { mut findings, remarks, .. } = examined;
         let mut missing_settings = MissingSettings::default();
         self.resolve_structure(&mut findings, &mut missing_settings);
+        let stated = StatedColumns::find(&self.mapping, &mut findings, &mut missing_settings);
         resolve_columns(&self.mapping, &mut findings, &mut missing_settings);
+        stated.declare(&mut findings.column_formats, &mut findings.types);
         if !missing_settings.problems.is_empty() {
             return Err(missing_settings.into_error());
         }
@@ -362,8 +367,7 @@ fn resolve_columns(
     let typed: BTreeSet<String> = typed.iter().map(|name| column_key(name)).collect();
     for (key, (name, format)) in declared {
         // If the mapping declares a column's format, the stored type and format must not depend on the column's cells.
-        let is_digits = |pattern: &String| pattern.bytes().all(|byte| b"YMDhms".contains(&byte));
-        let has_numbers = format.decimal.is_some() || format.date.as_ref().is_some_and(is_digits);
+        let has_numbers = format.decimal.is_some() || format.date.as_deref().is_some_and(is_digits);
         if has_numbers && !typed.contains(&key) {
             types.insert(name.clone(), ColumnType::Numbers);
         }

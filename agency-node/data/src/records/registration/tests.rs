@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::*;
 use crate::mapping::MappedTable;
 use crate::records::Source;
-use crate::source::tests::parquet;
+use crate::records::format_tests::tables::parquet;
 use crate::source::{Number, Row, Table as _};
 
 /// A file in a temporary folder.
@@ -311,4 +311,63 @@ fn a_pattern_of_digits_spares_numbers_that_are_dates_by_chance() {
     let expected = Expectation { stated, ..Expectation::default() };
     let found = detect_formats(&|| records.open(), records.mapping(), None, &expected).unwrap();
     assert_eq!(Vec::from_iter(found.column_formats.keys()), ["day"]);
+}
+
+#[test]
+fn the_decimal_mark_and_the_date_pattern_of_a_file_apply_to_every_column_whatever_its_cells() {
+    let stated = "[file]\ndecimal = ','\ndate = 'D/M/YYYY'\n";
+    let stored = |table: &str| {
+        let export = Export::new("t.csv", table);
+        let mapping = register(&export.path, stated).unwrap();
+        (numbers(&export.path, &mapping, "x"), mapping)
+    };
+    let (values, ambiguous) = stored("x;day;note\n7.412;3/4/2024;a\n999;5/6/2024;b\n");
+    assert_eq!(values, [Some(7412.0), Some(999.0)]);
+    assert_eq!(
+        Mapping::parse(&ambiguous).unwrap().column_formats()["day"].date.as_deref(),
+        Some("D/M/YYYY")
+    );
+    for other in ["1;;\n2;;\n", "1,5;31/1/2024;1.234\n2,5;30/1/2024;c\n"] {
+        assert_eq!(stored(&format!("x;day;note\n{other}")).1, ambiguous, "{other}");
+    }
+}
+
+#[test]
+fn a_column_that_contradicts_the_format_of_its_file_needs_its_own() {
+    for (stated, cells, line) in [
+        ("decimal = ','", ["1.5", "2.25", "1.234"], "decimal = \".\""),
+        ("date = 'D/M/YYYY'", ["1/31/2024", "1/30/2024", "3/4/2024"], "date = \"M/D/YYYY\""),
+        ("date = 'DD.MM.YYYY'", ["1/31/2024", "1/30/2024", "3/4/2024"], "date = \"M/D/YYYY\""),
+        ("date = 'D/M/YYYY'", ["1,5", "2,25", "3,5"], "decimal = \",\""),
+    ] {
+        let export = Export::new("t.csv", format!("x;y\n{};a\n", cells.join(";a\n")));
+        let mapping = format!("[file]\n{stated}\n");
+        let lines = register(&export.path, &mapping).unwrap_err();
+        assert_eq!(lines, format!("[written.\"x\"]\n{line}"));
+        register(&export.path, &(mapping + &lines)).unwrap();
+    }
+    let export = Export::new("t.csv", "day,amount\n20240131,20240130\n");
+    let lines = register(&export.path, "[file]\ndate = 'YYYYMMDD'\n").unwrap_err();
+    assert!(lines.starts_with("[written.\"NAME\"]"), "{lines}");
+}
+
+#[test]
+fn no_row_can_deny_the_other_rows_the_format_of_their_file() {
+    let keys = Vec::from_iter((0..MAX_KEYS).map(|key| format!("\"k{key}\": \"a\"")));
+    let export = Export::new("t.jsonl", format!("{{{}}}\n{{\"x\": \"1.234\"}}\n", keys.join(",")));
+    assert!(register(&export.path, "[file]\ndecimal = ','\ninfer_formats = false\n").is_err());
+}
+
+#[test]
+fn the_format_of_a_file_merges_no_codes() {
+    let export = Export::new(
+        "t.csv",
+        format!("icd;y\n{}", "250.0;a\n250;a\nV45;a\nE11;a\nI10;a\n".repeat(20)),
+    );
+    let stated = "[file]\ndecimal = ','\n";
+    assert_eq!(register(&export.path, stated).unwrap_err(), "[written.\"icd\"]");
+    let mapping =
+        Mapping::parse(&register(&export.path, &format!("{stated}[written.icd]")).unwrap())
+            .unwrap();
+    assert_eq!(mapping.column_type("icd"), None);
 }

@@ -416,8 +416,9 @@ fn queries_and_fairness_are_auto_approved_only_if_listed() {
 /// later.
 #[test]
 fn custom_network_is_auto_approved_only_if_listed() {
-    let text =
-        include_str!("../../../../../proto/job/src/family/graph/samples/table-transformer.toml");
+    let text = include_str!(
+        "../../../../../proto/job-spec/src/family/graph/samples/table-transformer.toml"
+    );
     let mut fixture = new_fixture();
     fixture.spec = JobSpec { dataset: "d".into(), ..JobSpec::from_toml(text).unwrap() };
     fixture.rules.auto = Some(automatic_bounds());

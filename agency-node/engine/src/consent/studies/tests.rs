@@ -192,8 +192,9 @@ fn an_approved_study_covers_only_jobs_within_its_scope() {
 /// The steward who approved the study has not seen the custom neural network that a job supplies later.
 #[test]
 fn custom_network_waits_unless_the_study_approval_covers_it() {
-    let text =
-        include_str!("../../../../../proto/job/src/family/graph/samples/table-transformer.toml");
+    let text = include_str!(
+        "../../../../../proto/job-spec/src/family/graph/samples/table-transformer.toml"
+    );
     let (dataset, study) = ("d".to_owned(), Some(STUDY.to_owned()));
     let spec = JobSpec { dataset, study, ..JobSpec::from_toml(text).unwrap() };
     let mut fixture = StudyFixture { spec: spec.clone(), ..StudyFixture::approved() };

@@ -1,8 +1,7 @@
 //! Tests of jobs that start from another job's model. No round starts before the model arrives, no other model is
 //! accepted, and an interrupted transfer is repeated in full.
 
-use tributary_job::spec::ComparedSpec;
-use tributary_job::{ModelState, Start};
+use tributary_job::ModelState;
 use tributary_secagg::{
     Digest, EpochFacts, NodeSet, ResultQc, RoundView, ServerMessage, ServerRound,
 };
@@ -43,8 +42,9 @@ impl FinishedJob {
         let (predecessor, certificate) = (&self.federation.job, self.certificate.encode());
         next.change(|manifest| {
             manifest.nonce = "01".into();
-            manifest.start =
-                Some(Start::from_certificate(predecessor, &certificate, manifest).unwrap());
+            manifest.start = Some(
+                tributary_job::start_from_certificate(predecessor, &certificate, manifest).unwrap(),
+            );
         });
         let manifest = predecessor.text().as_bytes().to_vec();
         next.start = Some(JobStart { manifest, certificate });
@@ -58,10 +58,13 @@ impl FinishedJob {
         let (own, job) = (&self.federation.job, &other.federation.job);
         next.change(|manifest| {
             manifest.spec.from_job = Some(own.hash().to_string());
-            manifest.spec.compared_with =
-                ComparedSpec::new(&job.hash().to_string(), &job.spec().model, &own.spec().model);
+            manifest.spec.compared_with = tributary_job::describe_compared(
+                &job.hash().to_string(),
+                &job.spec().model,
+                &own.spec().model,
+            );
             let compared = manifest.spec.compared_with.as_mut().unwrap();
-            compared.pin(job, &other.certificate.encode()).unwrap();
+            tributary_job::pin_compared(compared, job, &other.certificate.encode()).unwrap();
         });
         let (manifest, certificate) = (job.text().as_bytes().to_vec(), other.certificate.encode());
         next.compared = Some(JobStart { manifest, certificate });

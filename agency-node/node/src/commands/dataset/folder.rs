@@ -57,7 +57,7 @@ pub(crate) fn describe(
         let (size, _) = described.columns.iter().find_map(|(name, column)| column.as_pictures(name)).context(
             "the folder holds pictures, and no codebook states the size in which they are read. Give `tributary node \
              setup` a --codebook with the line `columns.picture.array = { shape = [3, 224, 224], min = 0, max = 255 }`, or \
-             give a --mapping with `picture = { height = 224, width = 224, channels = 3 }` under [file]",
+             give --picture 224x224x3",
         )?;
         let keys = toml::Table::from_iter([("picture".to_owned(), toml::Value::try_from(size)?)]);
         source.mapping = merge_file_settings(source.mapping, keys)?;

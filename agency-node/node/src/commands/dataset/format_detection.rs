@@ -171,7 +171,7 @@ pub(super) fn detect_format(
              [written.NAME], or add these settings yourself:\n{detected_toml}"
         );
     }
-    if !findings.column_formats.is_empty() {
+    if !findings.column_formats.is_empty() && *explicit.stated_format() == Default::default() {
         println!(
             "some columns have unusual formats; the mapping reads them with these settings:\n{}",
             findings.written_toml()

@@ -45,7 +45,7 @@ pub enum Dataset {
     /// listed, and all other files are used. If a format such as the decimal mark is ambiguous, the command fails and
     /// prints the lines to add to the table's mapping. The command works while the daemon runs, and does not interrupt
     /// the daemon's jobs.
-    Add(add::AddArgs),
+    Add(Box<add::AddArgs>),
     /// Convert a SAS, Stata or SPSS file to Parquet or CSV, or a folder of documents to text files.
     ///
     /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing

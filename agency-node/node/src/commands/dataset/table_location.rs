@@ -1,77 +1,45 @@
-//! The options that locate a table within its file, and name its missing values. They are stored in the dataset's mapping.
+//! Adds the format options of a command to a dataset's mapping, and carries them over to a later mapping.
 
 use std::path::Path;
 
-use tributary_data::mapping::{Mapping, MissingOption};
-use tributary_data::source::non_records::SkipRows;
-use tributary_data::source::{Layout, Part, Pattern, Positions};
+use tributary_data::mapping::{FormatOptions, Mapping};
 
-// Options of `dataset add`.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct TableLocationArgs {
-    /// The worksheet to read, if the Excel workbook has several worksheets.
-    #[arg(long, value_name = "NAME")]
-    sheet: Option<String>,
-    /// The file to read from a zip archive, if the archive contains several files.
-    #[arg(long, value_name = "NAME")]
-    member: Option<String>,
-    /// Read the table as fixed-width text, with the field positions in this CSV file. The CSV file has the columns
-    /// `name`, `start`, either `end` or `width`, and optionally `decimals` (the number of implied decimal places).
-    #[arg(long, value_name = "LAYOUT.csv", value_parser = |path: &str| Layout::from_file(path))]
-    layout: Option<Layout>,
-    /// Number of lines or worksheet rows to skip above the header, or above the first record of fixed-width text.
-    #[arg(long, value_name = "N")]
-    lines_above: Option<usize>,
-    /// Whether the positions of --layout count `characters` or `bytes`. The two differ after a letter such as `ñ`, and
-    /// the command asks for this option if it cannot decide.
-    #[arg(long, value_name = "UNIT")]
-    positions: Option<Positions>,
-    /// The rows to skip because they are not records, such as `ward=Total`. Without this option, the command stops if
-    /// it finds rows that look like totals, notes or repeated headers, and suggests a rule that skips them. `none`
-    /// reads every row as a record.
-    #[arg(long, value_name = "RULE,..")]
-    skip_rows: Option<SkipRows>,
-    /// For a folder, the files that hold its records, such as `{person}/*.pdf`, `*/{label}/*.png` or `*.jsonl`. Add
-    /// ` !NAME` for entries that are not records [default: proposed from the files' names].
-    #[arg(long, value_name = "PATTERN")]
-    pattern: Option<Pattern>,
-    /// Cell contents that are read as missing values: `smoker=7,9` in one column of the file, or `-999` in all.
-    #[arg(long, value_name = "[COLUMN=]TEXT,..", value_parser = MissingOption::parse, allow_hyphen_values = true)]
-    missing: Vec<MissingOption>,
-}
+/// The keys of `[file]` that say how its text is written. A command's options may have set them, so a new mapping file lacks them.
+const SPELLING_KEYS: [&str; 6] =
+    ["encoding", "delimiter", "decimal", "date", "first_year", "timezone"];
 
-impl TableLocationArgs {
-    /// Returns the mapping with these options added. They override its keys under `[file]`.
-    pub(crate) fn add_to_mapping(
-        self,
-        mut mapping: Option<String>,
-    ) -> anyhow::Result<Option<String>> {
-        let Self { sheet, member, layout, lines_above, positions, skip_rows, pattern, missing } =
-            self;
-        if !missing.is_empty() {
-            let mut table: toml::Table = mapping.unwrap_or_default().parse()?;
-            let listed = table.entry("missing").or_insert(toml::Value::Array(Vec::new()));
-            if let Some(listed) = listed.as_array_mut() {
-                listed.extend(MissingOption::entries(&missing).into_iter().map(toml::Value::from));
-            }
-            mapping = Some(toml::to_string(&table)?);
-        }
-        merge_file_settings(
-            mapping,
-            Part { sheet, member, layout, lines_above, positions, skip_rows, pattern }.to_table(),
-        )
+/// Returns the mapping with these options added.
+pub(crate) fn add_options(
+    mapping: Option<String>,
+    options: &FormatOptions,
+) -> anyhow::Result<Option<String>> {
+    if *options == FormatOptions::default() {
+        return Ok(mapping);
     }
+    options.check().map_err(anyhow::Error::msg)?;
+    let mut table: toml::Table = mapping.unwrap_or_default().parse()?;
+    options.add_to(&mut table);
+    Ok(Some(toml::to_string(&table)?))
 }
 
 /// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
 /// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
 /// file. If `stored` has any of the three, `lines_above` and `positions` are inherited in the same way.
+/// So are the settings of [`SPELLING_KEYS`] if no format is named.
 /// `skip_rows`, `pattern`, the size of pictures, `exact_identifiers` and the section `[key]` are always inherited.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,
 ) -> anyhow::Result<Option<String>> {
     let parsed = Mapping::parse(new.as_deref().unwrap_or_default())?;
+    let new = new.map(|new| inherit_missing_codes(new, stored)).transpose()?;
+    let mut spelling = file_keys(stored);
+    let stated = file_keys(new.as_deref());
+    spelling.retain(|key, _| {
+        let is_replaced =
+            stated.contains_key(key) || (key == "first_year" && stated.contains_key("date"));
+        SPELLING_KEYS.contains(&key) && !is_replaced && !parsed.declares_format()
+    });
     let stored = stored.and_then(|text| Mapping::parse(text).ok()).unwrap_or_default();
     let mut keys = stored.part().to_table();
     let has_location = ["sheet", "member", "layout"].iter().any(|key| keys.contains_key(*key));
@@ -80,6 +48,7 @@ pub(super) fn inherit_table_location(
     }
     let explicit_keys = parsed.part().to_table();
     keys.retain(|key, _| !explicit_keys.contains_key(key));
+    keys.extend(spelling);
     let picture = |mapping: &Mapping| mapping.read_options(Path::new("")).shape;
     if let (Some(size), None) = (picture(&stored), picture(&parsed)) {
         keys.insert("picture".to_owned(), toml::Value::try_from(size)?);
@@ -95,6 +64,24 @@ pub(super) fn inherit_table_location(
     };
     let new = format!("{}\n[key]\n{}", new.unwrap_or_default(), toml::to_string(rule)?);
     merge_file_settings(Some(new), keys)
+}
+
+/// Keeps the stored missing-value codes, which `--missing` may have given, unless the `new` mapping has its own list.
+fn inherit_missing_codes(new: String, stored: Option<&str>) -> anyhow::Result<String> {
+    let codes = stored.and_then(|text| text.parse::<toml::Table>().ok()?.remove("missing"));
+    Ok(match codes {
+        Some(codes) if !new.parse::<toml::Table>()?.contains_key("missing") => {
+            format!("missing = {codes}\n{new}")
+        }
+        _ => new,
+    })
+}
+
+/// Returns the keys under `[file]` of a valid mapping.
+fn file_keys(mapping: Option<&str>) -> toml::Table {
+    let file =
+        mapping.and_then(|text| text.parse::<toml::Table>().ok()?.remove("file")?.try_into().ok());
+    file.unwrap_or_default()
 }
 
 /// Returns the mapping with these keys under `[file]`.
@@ -114,6 +101,8 @@ pub(super) fn merge_file_settings(
 
 #[cfg(test)]
 mod tests {
+    use tributary_data::source::Part;
+
     use super::*;
 
     #[test]
@@ -134,6 +123,20 @@ mod tests {
         let versions = Some("[key]\ncolumn = 'id'\nrepeats = 'versions'\n");
         let inherited = inherit_table_location(Some("missing = ['-9']".into()), versions).unwrap();
         assert!(Mapping::parse(&inherited.unwrap()).unwrap().has_versions());
+        let spelled = Some("[file]\ndecimal = ','\ndate = 'D-MON-YY'\nfirst_year = 1930\n");
+        let inherited =
+            inherit_table_location(Some("file.date = 'D/M/YYYY'".into()), spelled).unwrap();
+        assert_eq!(
+            file_keys(inherited.as_deref()),
+            "decimal = ','\ndate = 'D/M/YYYY'".parse().unwrap()
+        );
+        let codes = |new: &str| {
+            let text =
+                inherit_table_location(Some(new.to_owned()), Some("missing = ['-9']")).unwrap();
+            Mapping::parse(&text.unwrap()).unwrap().missing()
+        };
+        assert_eq!(codes("[columns.x]"), ["-9"]);
+        assert!(codes("missing = []").is_empty());
         // A location that was detected, not configured, is not inherited.
         assert_eq!(part("", "[found.part]\nsheet = \"2024\"\n"), Part::default());
     }

@@ -27,6 +27,7 @@ use clap::ValueEnum as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_catalogue::SharedCodebook;
 use tributary_daemon::doctor::Report;
+use tributary_data::mapping::FormatOptions;
 use tributary_messages::say;
 use tributary_process::shell::quoted;
 use tributary_training::TrainerKind;
@@ -38,7 +39,6 @@ use self::proposal::Proposal;
 use super::budget::copy::{self, BucketArgs};
 use super::dataset::card::codebook;
 use super::dataset::key::{KeyedDataset, parse_repeats};
-use super::dataset::table_location::TableLocationArgs;
 use super::dataset::{add, unit};
 use super::enrol::{self, Enrol};
 use super::policy::preset::{Preset, PresetValues};
@@ -59,7 +59,7 @@ pub(crate) struct Setup {
     #[command(flatten)]
     answers: Answers,
     #[command(flatten)]
-    part: TableLocationArgs,
+    table: FormatOptions,
     /// Take answers from this TOML file. Its keys are `invitation` and the names of the options listed in this help
     /// from --proxy to --roster, with underscores in place of hyphens, such as `epsilon_limit`. Command-line options
     /// override the file.
@@ -100,7 +100,7 @@ impl Setup {
             steps.check_complete(&self.data_dir).await?;
         }
         let dir = steps.enrol(&self.data_dir).await?;
-        if let Err(error) = steps.configure(&dir, self.part, roster).await {
+        if let Err(error) = steps.configure(&dir, self.table, roster).await {
             say!(
                 "The set-up is not complete. Finished steps are kept: run the command again to continue."
             );
@@ -247,7 +247,7 @@ impl Steps {
     async fn configure(
         &mut self,
         dir: &DataDir,
-        table_location: TableLocationArgs,
+        table_location: FormatOptions,
         roster: Option<RosterFingerprint>,
     ) -> anyhow::Result<()> {
         for answers in self.answers.for_each_dataset() {
@@ -271,7 +271,7 @@ impl Steps {
     async fn configure_dataset(
         &mut self,
         dir: &DataDir,
-        table_location: TableLocationArgs,
+        table_location: FormatOptions,
     ) -> anyhow::Result<()> {
         let dataset = match self.choose_table(dir, table_location).await? {
             Some(table) => Some(self.add_dataset(dir, table).await?),

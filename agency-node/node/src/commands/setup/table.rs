@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use tributary_catalogue::{Codebook, Purpose, SharedCodebook};
+use tributary_data::mapping::FormatOptions;
 use tributary_data::source::Format;
 use tributary_messages::say;
 use tributary_wire::DatasetName;
@@ -13,7 +14,7 @@ use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::commands::dataset::add::{self, AddArgs};
 use crate::commands::dataset::card::codebook;
 use crate::commands::dataset::fit::MappingEdits;
-use crate::commands::dataset::table_location::TableLocationArgs;
+use crate::commands::dataset::table_location::add_options;
 use crate::commands::dataset::{check, folder, format_detection};
 use crate::commands::policy::preset::Preset;
 use crate::commands::support::context;
@@ -75,7 +76,7 @@ impl Steps {
     pub(super) async fn choose_table(
         &self,
         dir: &DataDir,
-        location: TableLocationArgs,
+        options: FormatOptions,
     ) -> anyhow::Result<Option<ChosenTable>> {
         let Self { answers, terminal, .. } = self;
         let storage = dir.storage_unchecked().await?;
@@ -101,7 +102,7 @@ impl Steps {
         };
         let mapping = answers.mapping.as_deref().map(check::read_mapping).transpose()?;
         let (kind, mapping) =
-            (answers.file_format.clone().unwrap_or_default(), location.add_to_mapping(mapping)?);
+            (answers.file_format.clone().unwrap_or_default(), add_options(mapping, &options)?);
         let source = Source { kind, mapping, ..Source::default() };
         let pattern = folder::stated_pattern(&source)?;
         let path = super::documents::readable_path(dir, path, pattern.as_ref(), &datasets)?;

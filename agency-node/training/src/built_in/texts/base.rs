@@ -120,9 +120,9 @@ impl Base {
             required_tensors.extend(norm(format!("{name}attention.output.")));
             required_tensors.extend(norm(format!("{name}output.")));
         }
-        let mut tensors = checkpoint::read(path, kind, &required_tensors)?.into_iter();
+        let mut tensors = checkpoint::read(path, kind, &required_tensors)?;
         // `checkpoint::read` returns the tensors in the order of `required_tensors`.
-        let mut next = || tensors.next().unwrap_or_default();
+        let mut next = || tensors.remove(0);
         let (words, mut positions) = (next(), next());
         positions.drain(..(position_offset * width).min(positions.len()));
         let tables = [words, positions, if types > 0 { next() } else { vec![0.0; width] }];

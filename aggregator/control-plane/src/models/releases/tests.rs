@@ -59,8 +59,7 @@ async fn a_recall_reaches_a_job_that_compares_the_model() {
     let first = add_job_with_rounds(&store, "first", None, &[&["north"]]).await;
     assert_eq!(states(&store).await, ["first 1 current"]);
     let (mut next, model) = (first.spec().clone(), &first.spec().model);
-    next.compared_with =
-        tributary_job::spec::ComparedSpec::new(&first.hash().to_string(), model, model);
+    next.compared_with = tributary_job::describe_compared(&first.hash().to_string(), model, model);
     check_not_recalled(&store, None, Some(&next)).await.unwrap();
     recall_model(&store, "first", "bad").await.unwrap();
     check_not_recalled(&store, None, Some(&next)).await.unwrap_err();

@@ -162,8 +162,9 @@ mod tests {
     fn a_model_of_each_family_is_found_and_another_run_of_its_job_is_not() {
         let linear = scenario!("toy-job").replace("hidden = [8]", "hidden = []");
         let network =
-            include_str!("../../../../../proto/job/src/family/graph/samples/digits-cnn.toml");
-        let large = include_str!("../../../../../proto/job/src/family/transformers/llama-8b.toml");
+            include_str!("../../../../../proto/job-spec/src/family/graph/samples/digits-cnn.toml");
+        let large =
+            include_str!("../../../../../proto/job-spec/src/family/transformers/llama-8b.toml");
         let adapters = large.replace("rank = 8,", "rank = 1, layers = 1,");
         let (head, _) = large.split_once("[model.resolved.architecture]").unwrap();
         let pretrained = head.replace("family = \"transformers\"", "family = \"pretrained\"")

@@ -154,7 +154,7 @@ async fn remaining_budget_is_withheld_if_a_hidden_project_spends_it() {
 #[test]
 fn a_base_beyond_the_default_memory_is_a_possible_refusal() {
     let spec = JobSpec::from_toml(include_str!(
-        "../../../../../proto/job/src/family/transformers/llama-8b.toml"
+        "../../../../../proto/job-spec/src/family/transformers/llama-8b.toml"
     ))
     .unwrap();
     let all = findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), &[], &[]);

@@ -91,7 +91,7 @@ impl Gate {
         let criteria = self.evaluate_criteria(&records);
         let to_result = |criterion: &Criterion<'_>| {
             let names = criterion.groups.names();
-            let name = |group: usize| names.get(group).cloned().unwrap_or_default();
+            let name = |group: usize| names[group].clone();
             GateLine {
                 line: criterion.spec.clone(),
                 verdict: criterion.verdict(),

@@ -150,7 +150,7 @@ impl Attribution {
         let relative_error = if has_error_estimate { FIRST_ORDER_ERROR } else { 0.0 };
         Some(Self {
             by: groups.column.clone(),
-            groups: gap.groups.map(|group| names.get(group).cloned().unwrap_or_default()),
+            groups: gap.groups.map(|group| names[group].clone()),
             label: gap.label,
             is_ranked_only: !layer.is_whole,
             agencies: agency_parts(&agency_sums, max_score, *sigma, relative_error),

@@ -148,7 +148,7 @@ impl Job {
         let operation = self.next_operation(&state.outline, sum.shape().length)?;
         let decode = |index| operation.from_lanes(&sum.piece(index));
         let reader = SumReader::new(operation, state.outline.completed, &decode);
-        let access = match operation.operation.state_access(&self.plan) {
+        let access = match crate::round_kinds::state_access(operation.operation, &self.plan) {
             StateAccess::Coordinates if summands.kind == AttemptKind::Empty => StateAccess::Outline,
             access => access,
         };
@@ -164,12 +164,12 @@ impl Job {
             }
             StateAccess::Coordinates => {
                 let operation = &operation.for_attempt(summands.kind, summands.survivors);
-                self.apply_training_in_chunks(state, (operation, &reader), summands, scratch)?
+                self.apply_training_in_chunks(state, operation, &reader, summands, scratch)?
             }
         };
         if next.best_evaluation() != state.best_evaluation() {
             // The current model is the new best model. Its parameters are the first vector.
-            next.best = next.vectors.first().cloned().unwrap_or_default();
+            next.best = next.vectors[0].clone();
         }
         next.completed = next.outline.completed;
         next.hash = self.hash_state(&next.sections())?;
@@ -180,10 +180,11 @@ impl Job {
     fn apply_training_in_chunks(
         &self,
         state: &SpooledState,
-        (operation, sum): (&OperationPlan, &SumReader<'_>),
+        operation: &OperationPlan,
+        sum: &SumReader<'_>,
         summands: Summands,
         scratch: &Scratch,
-    ) -> io::Result<SpooledState> {
+    ) -> Result<SpooledState, StepError> {
         let round = self.round(operation, &state.outline, sum.counts(), summands);
         let mut outline = state.outline.clone();
         if !recount::admit(&round, None, &mut outline) {
@@ -194,7 +195,9 @@ impl Job {
         let (mut chunk, mut sums) = (state.outline.clone(), sum.chunks());
         for first in (0..state.parameters).step_by(CHUNK_LANES) {
             state.read(first..state.parameters.min(first + CHUNK_LANES), &mut chunk)?;
-            let mut sum = sums.next().unwrap_or_default();
+            let mut sum = sums
+                .next()
+                .ok_or_else(|| PlanError::Size("the sum is shorter than the model".into()))?;
             // With two lanes per value, a chunk of parameters takes two chunks of the sum.
             sum.extend(sums.by_ref().take(operation.lanes_per_value() - 1).flatten());
             training::step(&round, first, sum.iter().copied(), None, &mut chunk);

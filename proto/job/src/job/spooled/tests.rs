@@ -105,8 +105,18 @@ fn spooled_state_keeps_the_best_parameters() {
 
 #[test]
 fn spooled_step_matches_for_trees_and_fairness() {
-    compare_spooled_with_in_memory(&crate::family::trees::tests::tree_job_toml());
+    compare_spooled_with_in_memory(&crate::trees::tests::tree_job_toml());
     let (_, operations) =
         compare_spooled_with_in_memory(&crate::fairness::tests::text("attribution = true\n"));
     assert!(operations.contains(&Operation::Fairness));
+}
+
+#[test]
+fn a_state_whose_vectors_differ_in_length_takes_no_step() {
+    let job = job(JOB);
+    let mut state = job.initial_state();
+    state.momentum.pop();
+    let sum = vec![0; job.plan().next(&state).unwrap().value_count()];
+    let error = job.apply(&state, &sum, job.summands(AttemptKind::Tolerant, 0..5)).unwrap_err();
+    assert!(error.to_string().contains("differ in length"), "{error}");
 }

@@ -8,54 +8,54 @@ use crate::job::Job;
 use crate::manifest::{JobHash, Manifest};
 use crate::spec::{ComparedSpec, JobSpec, ModelSpec};
 
-impl ComparedSpec {
-    /// Returns the section with which a job that evaluates the model `own` also scores `other`, the model of the job with the
-    /// hash `job`. Returns `None` if that would need a second base model or a second trainer program.
-    #[must_use]
-    pub fn new(job: &str, other: &ModelSpec, own: &ModelSpec) -> Option<Self> {
-        let network = |model: &ModelSpec| {
-            let mut model = model.clone();
-            // Training has replaced the starting values. Only frozen tensors are still read from the file.
-            if !model.carries_base() {
-                model.set_tensor_file(None);
-            }
-            comparable_model(&model, model.tunes_language_model())
-        };
-        let model = other.is_self_contained().then(|| other.clone());
-        (model.is_some() || network(other) == network(own)).then(|| Self {
-            job: job.to_owned(),
-            state_hash: None,
-            model,
-        })
-    }
-
-    /// Names the state of the job `compared` that this certificate certifies, so that nodes accept no other.
-    ///
-    /// # Errors
-    /// If no quorum of that job's roster has signed the certificate.
-    pub fn pin(&mut self, compared: &Job, certificate: &[u8]) -> Result<(), StartError> {
-        self.state_hash = Some(verify_certificate(compared, certificate)?.state_hash.to_string());
-        Ok(())
-    }
+/// Returns the section with which a job that evaluates the model `own` also scores `other`, the model of the job with the
+/// hash `job`. Returns `None` if that would need a second base model or a second trainer program.
+#[must_use]
+pub fn describe_compared(job: &str, other: &ModelSpec, own: &ModelSpec) -> Option<ComparedSpec> {
+    let network = |model: &ModelSpec| {
+        let mut model = model.clone();
+        // Training has replaced the starting values. Only frozen tensors are still read from the file.
+        if !model.carries_base() {
+            model.set_tensor_file(None);
+        }
+        comparable_model(&model, model.tunes_language_model())
+    };
+    let model = other.is_self_contained().then(|| other.clone());
+    (model.is_some() || network(other) == network(own)).then(|| ComparedSpec {
+        job: job.to_owned(),
+        state_hash: None,
+        model,
+    })
 }
 
-impl JobSpec {
-    /// Returns the job that would evaluate only the model of `compared`, on this job's records. Whatever forbids that job
-    /// forbids this one too.
-    ///
-    /// # Errors
-    /// If `[compared_with]` does not describe that job's model.
-    pub fn for_compared_model(&self, compared: &Job) -> Result<Self, StartError> {
-        let (hash, model) = (compared.hash().to_string(), &compared.spec().model);
-        let expected = ComparedSpec::new(&hash, model, &self.model);
-        let stated = self.compared_with.clone().map(|own| ComparedSpec { state_hash: None, ..own });
-        if expected.is_none() || expected != stated {
-            return Err(StartError(format!(
-                "[compared_with] does not describe the model of job {hash}"
-            )));
-        }
-        Ok(Self { model: model.clone(), from_job: Some(hash), compared_with: None, ..self.clone() })
+/// Names the state of the job `compared` that this certificate certifies, so that nodes accept no other.
+///
+/// # Errors
+/// If no quorum of that job's roster has signed the certificate.
+pub fn pin_compared(
+    section: &mut ComparedSpec,
+    compared: &Job,
+    certificate: &[u8],
+) -> Result<(), StartError> {
+    section.state_hash = Some(verify_certificate(compared, certificate)?.state_hash.to_string());
+    Ok(())
+}
+
+/// Returns the job that would evaluate only the model of `compared`, on this job's records. Whatever forbids that job
+/// forbids this one too.
+///
+/// # Errors
+/// If `[compared_with]` does not describe that job's model.
+pub fn for_compared_model(spec: &JobSpec, compared: &Job) -> Result<JobSpec, StartError> {
+    let (hash, model) = (compared.hash().to_string(), &compared.spec().model);
+    let expected = describe_compared(&hash, model, &spec.model);
+    let stated = spec.compared_with.clone().map(|own| ComparedSpec { state_hash: None, ..own });
+    if expected.is_none() || expected != stated {
+        return Err(StartError(format!(
+            "[compared_with] does not describe the model of job {hash}"
+        )));
     }
+    Ok(JobSpec { model: model.clone(), from_job: Some(hash), compared_with: None, ..spec.clone() })
 }
 
 impl Predecessor {
@@ -76,7 +76,7 @@ impl Predecessor {
         }
         let text = std::str::from_utf8(manifest).map_err(|e| StartError(e.to_string()))?;
         let job = Job::from_canonical(text)?;
-        check_continuation(job.manifest(), &new.spec.for_compared_model(&job)?)?;
+        check_continuation(job.manifest(), &for_compared_model(&new.spec, &job)?)?;
         let state = verify_certificate(&job, certificate)?.state_hash;
         let pinned = new.spec.compared_with.as_ref().and_then(|own| own.state_hash.as_ref());
         if pinned != Some(&state.to_string()) {

@@ -240,13 +240,13 @@ mod tests {
         let file = old.continuation(completed).unwrap().to_full_toml().unwrap();
         let spec = JobSpec::from_toml(&file).unwrap();
         let mut new = Manifest { version: MANIFEST_VERSION, spec, ..old.manifest().clone() };
-        new.spec.continue_without(&old.spec().agencies[agencies..]).unwrap();
+        crate::continue_without(&mut new.spec, &old.spec().agencies[agencies..]).unwrap();
         new.roster.truncate(agencies);
         new.spec = WrittenJob::from(new.spec.clone()).resolve(&declared(&new));
         crate::check_continuation(old.manifest(), &new.spec).unwrap();
         old.check_completed_by(&new.spec, Version::NEWEST).unwrap();
         let start = Start::new(old.hash().to_string(), "ab".repeat(32));
-        new.start = Some(start.with_stages_of(old, &new).unwrap());
+        new.start = Some(super::super::stages::with_stages_of(start, old, &new).unwrap());
         Job::new(new).unwrap()
     }
 
@@ -330,7 +330,10 @@ mod tests {
 
             let mut forged = second.manifest().clone();
             forged.start.as_mut().unwrap().statistics_version = None;
-            assert!(forged.start.as_ref().unwrap().check_stages(&first, &forged).is_err());
+            assert!(
+                super::super::stages::check_stages(forged.start.as_ref().unwrap(), &first, &forged)
+                    .is_err()
+            );
         }
     }
 

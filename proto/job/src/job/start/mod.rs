@@ -5,7 +5,7 @@
 //! feature normalisation; optimiser state, round count and evaluations start afresh, unless the new job completes the
 //! predecessor's plan. This module does no I/O.
 
-mod compared;
+pub(crate) mod compared;
 mod continuation;
 mod simulated;
 mod stages;
@@ -52,26 +52,18 @@ pub struct StartModel {
     pub compared: Vec<f32>,
 }
 
-impl Start {
-    /// Creates a reference to a job's state, without the stages of its model. Both hashes are in hex.
-    #[must_use]
-    pub fn new(job: String, state_hash: String) -> Self {
-        Self { job, state_hash, stages: Vec::new(), statistics_version: None }
-    }
-
-    /// Creates a reference to the job state that this certificate certifies, for the manifest `new`.
-    ///
-    /// # Errors
-    /// If no quorum of the job's roster has signed the certificate.
-    pub fn from_certificate(
-        job: &Job,
-        certificate: &[u8],
-        new: &Manifest,
-    ) -> Result<Self, StartError> {
-        let certificate = verify_certificate(job, certificate)?;
-        let state_hash = certificate.state_hash.to_string();
-        Self::new(job.hash().to_string(), state_hash).with_stages_of(job, new)
-    }
+/// Creates a reference to the job state that this certificate certifies, for the manifest `new`.
+///
+/// # Errors
+/// If no quorum of the job's roster has signed the certificate.
+pub fn start_from_certificate(
+    job: &Job,
+    certificate: &[u8],
+    new: &Manifest,
+) -> Result<Start, StartError> {
+    let certificate = verify_certificate(job, certificate)?;
+    let state_hash = certificate.state_hash.to_string();
+    stages::with_stages_of(Start::new(job.hash().to_string(), state_hash), job, new)
 }
 
 impl Predecessor {
@@ -96,7 +88,7 @@ impl Predecessor {
         let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;
         check_continuation(job.manifest(), &new.spec)?;
         job.check_completed_by(&new.spec, new.version().map_err(PlanError::from)?)?;
-        start.check_stages(&job, new)?;
+        stages::check_stages(start, &job, new)?;
         let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
             return Err(to_error(

@@ -21,11 +21,11 @@ impl StartModel {
     }
 }
 
-impl Start {
+impl StartModel {
     /// Creates a simulation's reference to the released model of the job with this hash.
     #[must_use]
-    pub fn for_simulation(job: &str, model: &StartModel) -> Self {
-        Self::new(job.to_owned(), hash(&model.encode()))
+    pub fn to_simulated_start(&self, job: &str) -> Start {
+        Start::new(job.to_owned(), hash(&self.encode()))
     }
 }
 

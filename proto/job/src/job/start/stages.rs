@@ -10,7 +10,7 @@ use super::StartError;
 use crate::job::Job;
 use crate::manifest::{Manifest, Start};
 use crate::plan::PlanError;
-use crate::spec::stage::{Composed, Content, Guarantee, Holdout, MAX_STAGES, Stage, compose_all};
+use crate::spec::stage::{Composed, Content, Guarantee, Holdout, Stage, compose_all};
 use crate::version::Version;
 
 impl Job {
@@ -112,49 +112,43 @@ impl Job {
     }
 }
 
-impl Start {
-    /// Lists the stages of the starting model, which are given oldest first. Only the newest [`MAX_STAGES`] are kept.
-    #[must_use]
-    pub fn with_stages(self, mut stages: Vec<Stage>) -> Self {
-        stages.drain(..stages.len().saturating_sub(MAX_STAGES));
-        Self { stages, ..self }
+/// Lists the stages of the predecessor's model, if the version of the manifest `new` has such a list.
+pub(super) fn with_stages_of(
+    start: Start,
+    predecessor: &Job,
+    new: &Manifest,
+) -> Result<Start, StartError> {
+    let version = new.version().map_err(PlanError::from)?;
+    if !version.lists_stages() {
+        return Ok(start.with_stages(Vec::new()));
     }
+    let mut stages = predecessor.stages_after(new.spec.from_round)?;
+    if let Some(last) = stages.last_mut() {
+        last.plan_epsilon = predecessor.epsilon_shared_with(new)?;
+    }
+    if !version.lists_periods_of_stages() {
+        for stage in &mut stages {
+            (stage.plan_epsilon, stage.periods) = (None, Vec::new());
+        }
+    }
+    let statistics = new.spec.continuation.and(predecessor.statistics_version_for(version));
+    Ok(Start { statistics_version: statistics.map(Version::number), ..start }.with_stages(stages))
+}
 
-    /// Lists the stages of the predecessor's model, if the version of the manifest `new` has such a list.
-    pub(super) fn with_stages_of(
-        self,
-        predecessor: &Job,
-        new: &Manifest,
-    ) -> Result<Self, StartError> {
-        let version = new.version().map_err(PlanError::from)?;
-        if !version.lists_stages() {
-            return Ok(self.with_stages(Vec::new()));
-        }
-        let mut stages = predecessor.stages_after(new.spec.from_round)?;
-        if let Some(last) = stages.last_mut() {
-            last.plan_epsilon = predecessor.epsilon_shared_with(new)?;
-        }
-        if !version.lists_periods_of_stages() {
-            for stage in &mut stages {
-                (stage.plan_epsilon, stage.periods) = (None, Vec::new());
-            }
-        }
-        let statistics = new.spec.continuation.and(predecessor.statistics_version_for(version));
-        Ok(Self { statistics_version: statistics.map(Version::number), ..self }.with_stages(stages))
+/// Checks that the listed stages are those of the predecessor's model.
+pub(super) fn check_stages(
+    start: &Start,
+    predecessor: &Job,
+    new: &Manifest,
+) -> Result<(), StartError> {
+    let expected = with_stages_of(start.clone(), predecessor, new)?;
+    if start.statistics_version != expected.statistics_version {
+        return Err(StartError("the new job's manifest misstates its version".into()));
     }
-
-    /// Checks that the listed stages are those of the predecessor's model.
-    pub(super) fn check_stages(&self, predecessor: &Job, new: &Manifest) -> Result<(), StartError> {
-        let expected = self.clone().with_stages_of(predecessor, new)?;
-        if self.statistics_version != expected.statistics_version {
-            return Err(StartError("the new job's manifest misstates its version".into()));
-        }
-        let mut pairs = self.stages.iter().zip(&expected.stages);
-        if self.stages.len() == expected.stages.len()
-            && pairs.all(|(stated, own)| stated.matches(own))
-        {
-            return Ok(());
-        }
-        Err(StartError("the new job's manifest misstates its stages or their privacy cost".into()))
+    let mut pairs = start.stages.iter().zip(&expected.stages);
+    if start.stages.len() == expected.stages.len() && pairs.all(|(stated, own)| stated.matches(own))
+    {
+        return Ok(());
     }
+    Err(StartError("the new job's manifest misstates its stages or their privacy cost".into()))
 }

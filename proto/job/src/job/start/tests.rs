@@ -66,7 +66,7 @@ impl PredecessorFixture {
     /// Builds the manifest of a job that continues this one.
     fn continuation_manifest(&self, job: &str) -> Manifest {
         let start =
-            Some(Start::from_certificate(&self.job, &self.certificate, &manifest(job)).unwrap());
+            Some(start_from_certificate(&self.job, &self.certificate, &manifest(job)).unwrap());
         Manifest { start, nonce: "01".into(), ..manifest(job) }
     }
 
@@ -399,7 +399,10 @@ fn misstated_or_omitted_stages_are_refused() {
 
 #[test]
 fn later_stage_of_a_language_model_may_change_its_texts_but_not_its_tokenizer() {
-    let spec = JobSpec::from_toml(include_str!("../../family/transformers/llama-8b.toml")).unwrap();
+    let spec = JobSpec::from_toml(include_str!(
+        "../../../../job-spec/src/family/transformers/llama-8b.toml"
+    ))
+    .unwrap();
     let old = Manifest { spec: spec.clone(), ..manifest(JOB) };
     let mut next = spec;
     next.data.text.as_mut().unwrap().context /= 2;

@@ -216,6 +216,12 @@ impl ModelState {
         are_finite(&self.parameters) && self.control.as_deref().is_none_or(are_finite)
     }
 
+    /// Whether each of the optimiser's vectors has one value per parameter. The steps index them on that assumption.
+    pub(crate) fn has_matching_vectors(&self) -> bool {
+        let vectors = [Some(&self.momentum), self.second_moment.as_ref(), self.control.as_ref()];
+        vectors.into_iter().flatten().all(|vector| vector.len() == self.parameters.len())
+    }
+
     /// Returns the ratio of the next training round's clip norm to the clip norm set in the job.
     pub fn clip_factor(&self) -> f64 {
         self.clip_factor.unwrap_or(1.0)
@@ -242,11 +248,11 @@ impl ModelState {
         self.clip_factor = Some(factor.min(MAX_CLIP_FACTOR));
     }
 
-    /// Applies one training round with the gradient `sum / (scale * batch)`. A state without a second moment uses
+    /// Applies one training round with the gradient `sum / divisor`. A state without a second moment uses
     /// heavy-ball SGD; otherwise the job's server rule or Adam is used. `sums` has one value per parameter, which is an
     /// integer except with the compact encoding, whose random rotation the caller has already inverted.
     ///
-    /// `batch` is the public expected batch size: the sampling rate times the agencies' total declared records, reduced
+    /// `divisor` is the sum's fixed-point scale times the public expected batch size. That is the sampling rate times the agencies' total declared records, reduced
     /// for any holdout and repair. With local training, it is the number of agencies. `training_round` counts from 0.
     /// The parameters in the ascending ranges `pretrained` have the job's rate for pretrained tensors.
     pub fn apply_training(
@@ -254,10 +260,10 @@ impl ModelState {
         training: &TrainingSpec,
         training_round: u32,
         sums: impl Iterator<Item = f64>,
-        (scale, batch): (f64, f64),
+        divisor: f64,
         pretrained: &[Range<usize>],
     ) {
-        let (divisor, count) = (scale * batch, self.parameters.len());
+        let count = self.parameters.len();
         let (mut block, mut filled, mut first) = (vec![0.0; STEP_BLOCK.min(count)], 0, 0);
         sums.take(count).for_each(|sum| {
             block[filled] = (sum / divisor) as f32;
@@ -272,7 +278,7 @@ impl ModelState {
         self.completed += 1;
     }
 
-    /// Moves a range of the parameters, each at its rate. `gradients` begins with that of the range's first parameter.
+    /// Moves a range of the parameters, each at its rate. `gradients` has one value for each.
     fn step_block(
         &mut self,
         training: &TrainingSpec,
@@ -289,7 +295,7 @@ impl ModelState {
         for (end, rate) in ends.chain([(block.end, rate)]) {
             let end = end.clamp(first, block.end);
             if first < end {
-                let gradients = gradients.get(first - block.start..).unwrap_or_default();
+                let gradients = &gradients[first - block.start..end - block.start];
                 self.step_range(training, training_round, rate, first..end, gradients);
             }
             first = end;
@@ -312,9 +318,9 @@ impl ModelState {
             parameters.iter_mut().for_each(|parameter| *parameter *= kept);
         }
         let threshold = training.shrinkage.unwrap_or(0.0);
-        let momentum = self.momentum.get_mut(range.clone()).unwrap_or_default();
+        let momentum = &mut self.momentum[range.clone()];
         let parameters_and_momentum = parameters.iter_mut().zip(momentum);
-        let third = self.second_moment.as_mut().map(|all| all.get_mut(range).unwrap_or_default());
+        let third = self.second_moment.as_mut().map(|all| &mut all[range]);
         match (third, &training.server) {
             (Some(second_moments), Some(rule)) => {
                 for (((p, m), v), g) in parameters_and_momentum.zip(second_moments).zip(gradients) {
@@ -478,9 +484,9 @@ mod tests {
             second_moment: Some(zeros),
             ..state()
         };
-        s.apply_training(&training, 0, [0.75, 0.75, -3.0].into_iter(), (1.0, 1.0), &[]);
+        s.apply_training(&training, 0, [0.75, 0.75, -3.0].into_iter(), 1.0, &[]);
         assert_eq!(s.parameters, [5.0, 5.0, 7.0]);
-        s.apply_training(&training, 1, [0.75, -1.0, 2.5].into_iter(), (1.0, 1.0), &[]);
+        s.apply_training(&training, 1, [0.75, -1.0, 2.5].into_iter(), 1.0, &[]);
         assert_eq!(s.parameters, [4.5, 5.0, 5.0]);
     }
 
@@ -498,13 +504,7 @@ mod tests {
         for count in [2 * STEP_BLOCK, 2 * STEP_BLOCK + 7] {
             let (parameters, momentum) = (vec![1.0; count], vec![0.5; count]);
             let mut s = ModelState { parameters, momentum, ..state() };
-            s.apply_training(
-                &training,
-                0,
-                (0..count + 2).map(|i| i as f64),
-                (7.0, 3.0),
-                &pretrained,
-            );
+            s.apply_training(&training, 0, (0..count + 2).map(|i| i as f64), 21.0, &pretrained);
             for i in 0..count {
                 let rate = if pretrained.iter().any(|range| range.contains(&i)) {
                     training.pretrained_rate_at(0).unwrap()
@@ -616,10 +616,10 @@ mod tests {
         // Each gradient is 200 / (10 * 10) = 2, so the momentum buffer is 2 and then 3. The count 99 only needs to
         // cover all parameters.
         let sums = || std::iter::repeat_n(200.0, 99);
-        s.apply_training(&training, 0, sums(), (10.0, 10.0), &[]);
+        s.apply_training(&training, 0, sums(), 100.0, &[]);
         assert_eq!(s.parameters[0], before - 0.5 * 2.0);
         let after_one = s.parameters[0];
-        s.apply_training(&training, 1, sums(), (10.0, 10.0), &[]);
+        s.apply_training(&training, 1, sums(), 100.0, &[]);
         assert_eq!(s.parameters[0], after_one - 0.5 * 3.0);
         assert_eq!(s.completed, 2);
     }
@@ -660,7 +660,7 @@ mod tests {
         s.second_moment = Some(rule.initial(d));
         let before = s.parameters[0];
         let plain = state().encode().len();
-        s.apply_training(&training, 0, std::iter::repeat_n(200.0, d), (10.0, 10.0), &[]);
+        s.apply_training(&training, 0, std::iter::repeat_n(200.0, d), 100.0, &[]);
         // The second moment is 0.25 + 0.5 * 4, and the step is 0.5 * 2 / (1.5 + 0.5).
         assert_eq!((s.second_moment.as_ref().unwrap()[0], s.parameters[0]), (2.25, before - 0.5));
         let bytes = s.encode();
@@ -705,13 +705,7 @@ mod tests {
         let mut expected = f64::from(s.parameters[0]);
         let (mut m, mut v) = (0.0f64, 0.0f64);
         for (round, sum) in [(0u32, 50i64), (1, -20), (2, 5)] {
-            s.apply_training(
-                &training,
-                round,
-                std::iter::repeat_n(sum as f64, d),
-                (10.0, 10.0),
-                &[],
-            );
+            s.apply_training(&training, round, std::iter::repeat_n(sum as f64, d), 100.0, &[]);
             let g = sum as f64 / 100.0;
             m = 0.9 * m + 0.1 * g;
             v = 0.99 * v + 0.01 * g * g;

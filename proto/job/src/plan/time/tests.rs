@@ -34,10 +34,12 @@ fn a_custom_network_is_estimated_from_its_operations() {
     let gradient = |job| RowSeconds::new(&planned(job, 10_000).0, 0.0, None).gradient;
     // The network has 3x3 convolutions with 32 filters on 784 pixels and 64 filters on 196 pixels, and 640 further weights.
     let expected = 3.0 * f64::from(32 * 784 * 9 + 64 * 196 * 32 * 9 + 640) / 4e9;
-    let estimate = gradient(include_str!("../../family/graph/samples/digits-cnn.toml"));
+    let estimate =
+        gradient(include_str!("../../../../job-spec/src/family/graph/samples/digits-cnn.toml"));
     assert!((1.0..1.3).contains(&(estimate / expected)), "{estimate} {expected}");
     // In the LSTM, overhead dominates: a microbatch of 32 records takes 20 time steps of 16 operations.
     let expected = 3.0 * 20.0 * 16.0 * 1e-5 / 32.0;
-    let estimate = gradient(include_str!("../../family/graph/samples/text-lstm.toml"));
+    let estimate =
+        gradient(include_str!("../../../../job-spec/src/family/graph/samples/text-lstm.toml"));
     assert!((1.0..1.5).contains(&(estimate / expected)), "{estimate} {expected}");
 }

@@ -53,8 +53,10 @@ pub(super) struct Evaluation;
 impl OperationKind for Evaluation {
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let settings = job.spec.evaluation?;
-        let (dimension, noise_multiplier) =
-            (settings.vector_len(job.spec, job.version), settings.noise_multiplier);
+        let (dimension, noise_multiplier) = (
+            crate::evaluation::vector_len(&settings, job.spec, job.version),
+            settings.noise_multiplier,
+        );
         let spare = job.spec.secure_aggregation.spare_attempts;
         let attempts = job.schedule.evaluation_attempts(job.max_attempts, spare);
         let (holdout, personal) = (settings.holdout, job.personal.cloned());

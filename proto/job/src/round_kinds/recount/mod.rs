@@ -107,19 +107,19 @@ impl ModelState {
     }
 }
 
-impl JobSpec {
+impl Collapse {
     /// Describes a collapse in a clause.
     #[must_use]
-    pub fn describe_collapse(&self, collapse: &Collapse) -> String {
-        let units = if self.unit() == Unit::Person {
+    pub fn describe(&self, spec: &JobSpec) -> String {
+        let units = if spec.unit() == Unit::Person {
             "persons with usable records"
         } else {
             "usable records"
         };
         format!(
             "the noisy count of {units} at all agencies fell from about {:.0} to about {:.0}",
-            collapse.expected,
-            collapse.found.max(0.0)
+            self.expected,
+            self.found.max(0.0)
         )
     }
 }
@@ -168,7 +168,7 @@ impl Plan {
         Some(format!(
             "Records were missing or left out during training: {}, as seen {when}. This affected about {} of the training \
              rounds, of which the job discarded {}.",
-            spec.describe_collapse(&latest),
+            latest.describe(spec),
             counts.low_rounds,
             counts.collapses.min(MAX_DISCARDED_ROUNDS)
         ))

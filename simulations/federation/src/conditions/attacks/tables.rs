@@ -15,7 +15,7 @@ use crate::error::{SimulationError, write_file};
 use crate::tables::data::DataDir;
 use crate::tables::label::find_label;
 use crate::tables::text_table::{TextTable, add_line, cells};
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 
 /// Poisons this run's generated tables. For a backdoor, also writes a copy of the test records that are not in the
 /// target class, with the trigger inserted and the target class as their label. A model's accuracy on them is the
@@ -119,7 +119,7 @@ fn rewrite_table(
     trigger: &[(String, String)],
     mut change: impl FnMut(u32) -> Change,
 ) -> Result<Vec<u8>, SimulationError> {
-    let file = TableFile::plain(path);
+    let file = LocalRecords::plain(path);
     let mut row_classes = file.classes(label)?.into_iter().peekable();
     let (mut reader, values) = (TextTable::open(&file)?, classes(label));
     let label = reader.column_index(&label.column)?;

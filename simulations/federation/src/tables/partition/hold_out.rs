@@ -13,12 +13,12 @@ use crate::draws::{stream, uniform};
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
 use crate::tables::text_table::{DroppedRows, TextTable};
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 
 /// Writes `<agency>/train.csv` and a common `test.csv` into `to`, from one table for each of the job's agencies. All
 /// rows of a person go to the same split. The split is the same for every seed, so that runs can be compared.
 pub(crate) fn hold_out(
-    tables: &[TableFile],
+    tables: &[LocalRecords],
     job: &JobSpec,
     used: &UsedColumns,
     to: DataDir,
@@ -90,7 +90,7 @@ pub(super) fn split_test_table(
     column: &str,
     agency_by_value: &HashMap<&[u8], usize>,
 ) -> Result<(), SimulationError> {
-    let file = TableFile::plain(&data.test());
+    let file = LocalRecords::plain(&data.test());
     let mut reader = TextTable::open(&file)?;
     let Ok(column) = reader.column_index(column) else { return Ok(()) };
     let paths = agencies.iter().map(|agency| data.held_out(agency));

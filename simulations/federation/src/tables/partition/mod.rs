@@ -27,7 +27,7 @@ use crate::tables::data::DataDir;
 use crate::tables::label::find_label;
 use crate::tables::source_rows;
 use crate::tables::text_table::TextTable;
-use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat};
+use crate::tables::user_tables::{LocalRecords, NumberColumns, TableFormat};
 use assignment::{HELD_OUT, assign_rows};
 pub(crate) use hold_out::hold_out;
 use hold_out::split_test_table;
@@ -212,9 +212,9 @@ impl PartitionSection {
                 ));
             }
         }
-        if table_format == Format::Texts && format.pattern.is_none() {
+        if table_format == Format::Texts && format.options.file.pattern.is_none() {
             // Scenarios of earlier releases have no pattern, and read every text with its first subfolder as the label.
-            format.pattern = Some("**/*".parse()?);
+            format.options.file.pattern = Some("**/*".parse()?);
         }
         let canonical = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         if test_path.is_some_and(|test| canonical(test) == canonical(&table)) {
@@ -425,9 +425,9 @@ impl Partition {
     fn detect_test_table(
         &self,
         path: &Path,
-        training: &TableFile,
+        training: &LocalRecords,
         numbers: &NumberColumns,
-    ) -> Result<TableFile, SimulationError> {
+    ) -> Result<LocalRecords, SimulationError> {
         let format = self.format_with_card().with_notations(training.source_notations());
         format.detect_file_format(path, numbers)
     }
@@ -450,7 +450,7 @@ impl Partition {
 
     /// Reads each row's person and partition key. The key is the row's class under the rules that split by labels, its value in the chosen
     /// column under `Column`, and empty otherwise.
-    fn read_row_keys(&self, job: &JobSpec, table: &TableFile) -> Result<Rows, SimulationError> {
+    fn read_row_keys(&self, job: &JobSpec, table: &LocalRecords) -> Result<Rows, SimulationError> {
         let (column, classes) = match &self.by {
             PartitionRule::Iid | PartitionRule::Quantity { .. } => (None, Vec::new()),
             PartitionRule::Column { column } => (Some(column.clone()), Vec::new()),

@@ -8,7 +8,7 @@ use tributary_job::JobSpec;
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
 use crate::tables::text_table::TextTable;
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 
 /// Returns the warnings about test rows whose person also trains the model, and about those that belong to no agency although
 /// other rows do.
@@ -55,7 +55,7 @@ pub(crate) fn find_warnings(job: &JobSpec, data: &DataDir) -> Result<Vec<String>
 
 /// Returns a cell for each row, which is empty if no column is named or the table lacks it.
 fn read_column(path: &Path, column: Option<&str>) -> Result<Vec<Vec<u8>>, SimulationError> {
-    let file = TableFile::plain(path);
+    let file = LocalRecords::plain(path);
     let mut table = TextTable::open(&file)?;
     let (at, mut cells) = (column.and_then(|name| table.column_index(name).ok()), Vec::new());
     while let Some(row) = table.next()? {

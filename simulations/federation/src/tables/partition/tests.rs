@@ -329,7 +329,7 @@ fn spellings_of_one_label_share_a_partition_key() {
     job.data.label = LabelSpec::binary("y", "1", "0");
     let by = PartitionRule::Dirichlet { alpha: 1.0 };
     let partition = Partition { by, ..iid_partition(path.clone(), TestRecords::Share(0.2)) };
-    let rows = partition.read_row_keys(&job, &TableFile::plain(&path)).unwrap();
+    let rows = partition.read_row_keys(&job, &LocalRecords::plain(&path)).unwrap();
     assert_eq!(rows.key_count(), 2);
 }
 

@@ -11,7 +11,7 @@ use tributary_data::source::Row;
 use super::UsedColumns;
 use crate::error::{SimulationError, make_folder, write_file};
 use crate::tables::text_table::{DroppedRows, TextTable, add_line, cell};
-use crate::tables::user_tables::TableFile;
+use crate::tables::user_tables::LocalRecords;
 
 /// All tables are flushed when their buffers together hold this many bytes.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
@@ -64,7 +64,7 @@ impl TableWriter {
 
 /// Writes the `used` columns of a table as comma-separated CSV with one header row. Returns the numbers of rows that it drops.
 pub(crate) fn write_plain(
-    from: &TableFile,
+    from: &LocalRecords,
     used: &UsedColumns,
     to: &Path,
 ) -> Result<DroppedRows, SimulationError> {

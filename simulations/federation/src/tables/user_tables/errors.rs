@@ -8,7 +8,7 @@ use tributary_data::mapping::MappingError;
 use tributary_data::source::survey::{Ambiguity, survey};
 use tributary_data::source::{Format, Row, column_key};
 
-use super::TableFile;
+use super::LocalRecords;
 use crate::error::SimulationError;
 
 /// The name and the value of the format setting with which a message ends.
@@ -46,7 +46,7 @@ pub fn with_options(error: SimulationError) -> SimulationError {
 /// Maximum number of column names listed in a missing-column error.
 const MAX_LISTED_COLUMNS: usize = 12;
 
-impl TableFile {
+impl LocalRecords {
     /// Returns an error that names the file, quotes the cell and recommends a setting.
     pub fn explain_error(&self, error: &DataError) -> SimulationError {
         let mut suggested = None;
@@ -64,12 +64,12 @@ impl TableFile {
             DataError::Mapping(MappingError { rule, problem }) => {
                 format!("tables.{rule}: {problem}")
             }
-            _ => error.in_folder(&self.path).as_ref().unwrap_or(error).to_string(),
+            _ => error.in_folder(self.path()).as_ref().unwrap_or(error).to_string(),
         };
         if suggested.is_none() {
             text += &self.hint_for(error, &mut suggested).unwrap_or_default();
         }
-        let name = self.path.display().to_string();
+        let name = self.path().display().to_string();
         let text = if text.contains(&name) { text } else { format!("{name}: {text}") };
         match suggested {
             Some((setting, value)) => SimulationError::TableSetting {
@@ -86,7 +86,7 @@ impl TableFile {
         let Ambiguity { column, problem, problem_with_options, .. } = ambiguity;
         let place =
             if ambiguity.asks_for_setting { format!(" {IN_SCENARIO}") } else { String::new() };
-        let path = self.path.display();
+        let path = self.path().display();
         SimulationError::TableSetting {
             problem: format!("{path}: column {column:?}: {problem}{place}"),
             with_options: Some(format!("{path}: column {column:?}: {problem_with_options}")),
@@ -97,11 +97,11 @@ impl TableFile {
     fn hint_for(&self, error: &DataError, suggested: &mut Suggestion) -> Option<String> {
         match error {
             DataError::Ragged { line, .. } | DataError::Unreadable { line, .. }
-                if self.read_options.format == Format::Csv && self.has_backslashes(*line) =>
+                if self.read_options().format == Format::Csv && self.has_backslashes(*line) =>
             {
                 Some(BACKSLASH_ADVICE.to_owned())
             }
-            DataError::Ragged { .. } if self.read_options.csv.delimiter == Some(b' ') => {
+            DataError::Ragged { .. } if self.read_options().csv.delimiter == Some(b' ') => {
                 Some(FIXED_WIDTH_ADVICE.to_owned())
             }
             DataError::MissingColumn { nearest, .. } => {
@@ -123,7 +123,11 @@ impl TableFile {
 
     /// Returns the advice for JSON or Parquet under the name of a CSV file. Only a node has an option for the format.
     fn renaming_advice(&self) -> Option<String> {
-        let mut file = self.bytes().ok().filter(|_| self.read_options.format == Format::Csv)?;
+        let mut file = self
+            .file_contents()
+            .next()?
+            .ok()
+            .filter(|_| self.read_options().format == Format::Csv && self.path().is_file())?;
         let (format, extension) = match file.fill_buf().ok()? {
             [b'{', b'"', ..] | [b'[', b'{', ..] => ("JSON", "jsonl"),
             start if start.starts_with(b"PAR1") => ("a Parquet file", "parquet"),
@@ -134,7 +138,9 @@ impl TableFile {
 
     /// Returns whether a line of the file contains a backslash-escaped quotation mark.
     fn has_backslashes(&self, line: u64) -> bool {
-        let Ok(file) = self.bytes() else { return false };
+        let Some(Ok(file)) = self.file_contents().next().filter(|_| self.path().is_file()) else {
+            return false;
+        };
         let mut lines = file.split(b'\n').skip(line.saturating_sub(1) as usize);
         let line = lines.next().and_then(Result::ok).unwrap_or_default();
         line.windows(2).any(|pair| pair == b"\\\"")
@@ -156,7 +162,7 @@ impl TableFile {
             && name.contains([' ', '"'])
         {
             let single_column_hint = format!("; the whole header was read as one column, {name:?}");
-            return Some(match self.read_options.csv.delimiter {
+            return Some(match self.read_options().csv.delimiter {
                 None if name.trim().contains("  ") => {
                     format!("{single_column_hint}{FIXED_WIDTH_ADVICE}")
                 }
@@ -182,11 +188,11 @@ impl TableFile {
     fn cell_hint(&self, line: u64, column: &str, suggested: &mut Suggestion) -> Option<String> {
         let cell = self.cell(line, column)?;
         let mut hint = format!("; the cell contains {cell:?}");
-        let found = survey(self.open().ok()?.as_mut(), &self.mapping.missing()).ok()?;
+        let found = survey(self.open().ok()?.as_mut(), &self.mapping().missing()).ok()?;
         let is_this_column = |name: &String| column_key(name) == column_key(column);
         let column_format = found.column_formats.iter().find(|(name, _)| is_this_column(name));
         if let Some((_, column_format)) =
-            column_format.filter(|_| !self.mapping.column_formats().keys().any(is_this_column))
+            column_format.filter(|_| !self.mapping().column_formats().keys().any(is_this_column))
         {
             let format_description = match (column_format.decimal, &column_format.date) {
                 (Some(mark), _) => format!("uses {mark:?} as its decimal mark"),

@@ -3,16 +3,11 @@
 //! Every local command opens its tables through this module, some of them several times. A file is therefore examined
 //! once per process, and the remarks on it are printed here, to standard error, so that no output format lacks them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use tributary_data::mapping::Mapping;
-use tributary_data::records::examine_rows;
-use tributary_data::source::non_records::Depth;
-use tributary_data::source::{
-    Format, Inventory, PositionEvidence, Positions, ReadOptions, missing_key_warning, open,
-};
+use tributary_data::records::{Adjustments, Records};
+use tributary_data::source::{Format, Inventory, PositionEvidence, Positions};
 use tributary_messages::{note, warning};
 
 use super::TableFormat;
@@ -24,14 +19,6 @@ const SECTION: &str = "in a scenario, under [tables]";
 /// The verdict on each file, by its path, size, modification time and settings.
 static VERDICTS: Mutex<BTreeMap<String, Result<Adjustments, String>>> = Mutex::new(BTreeMap::new());
 
-/// The changes to the read options that a file needs.
-#[derive(Clone)]
-struct Adjustments {
-    positions: Option<Positions>,
-    uncalculated: Vec<String>,
-    omitted_files: BTreeSet<u64>,
-}
-
 impl TableFormat {
     /// Returns the format for a command that treats each row on its own, and so warns of totals and notes instead of
     /// refusing the table. No row then decides against a model's notations how another is read.
@@ -42,48 +29,40 @@ impl TableFormat {
 
     /// Returns the format of a list in which every row is an entry, even one that looks like a header or a total.
     #[must_use]
-    pub fn reading_every_row(self) -> Self {
-        Self { skip_rows: "none".parse().ok(), ..self }
+    pub fn reading_every_row(mut self) -> Self {
+        self.options.file.skip_rows = "none".parse().ok();
+        self
     }
 
-    /// Examines a file and adjusts `options` to it.
+    /// Examines a file and adjusts how it is read.
     ///
     /// # Errors
     /// If the file has rows that are not records, or needs a setting to be read correctly.
-    pub(super) fn examine(
-        &self,
-        path: &Path,
-        options: &mut ReadOptions,
-        mapping: &Mapping,
-    ) -> Result<(), SimulationError> {
+    pub(super) fn examine(&self, records: Records) -> Result<Records, SimulationError> {
+        let path = records.path();
+        let options = records.read_options();
         let version = path.metadata().map(|file| (file.len(), file.modified().ok())).ok();
         let key = format!(
             "{path:?} {version:?} {:?} {:?} {:?}",
             (&options.part, &options.listed),
             options.encoding,
-            (self.delimiter, &self.rows, self.isolates_rows)
+            (options.format, options.csv, &self.rows, self.isolates_rows)
         );
         let verdicts = || VERDICTS.lock().unwrap_or_else(PoisonError::into_inner);
         let known = verdicts().get(&key).cloned();
-        let verdict = known.unwrap_or_else(|| judge(path, options.clone(), mapping, self));
+        let verdict = known.unwrap_or_else(|| judge(&records, self));
         verdicts().insert(key, verdict.clone());
-        let Adjustments { positions, uncalculated, omitted_files } =
-            verdict.map_err(|problem| {
-                SimulationError::table_setting(format!("{}: {problem}", path.display()))
-            })?;
-        (options.part.positions, options.uncalculated) = (positions, uncalculated);
-        options.omitted_files = omitted_files;
-        Ok(())
+        let adjustments = verdict.map_err(|problem| {
+            SimulationError::table_setting(format!("{}: {problem}", path.display()))
+        })?;
+        Ok(records.with_adjustments(adjustments))
     }
 }
 
 /// A file that cannot be read passes, because the command explains that error when it reads the file.
-fn judge(
-    path: &Path,
-    mut options: ReadOptions,
-    mapping: &Mapping,
-    format: &TableFormat,
-) -> Result<Adjustments, String> {
+fn judge(records: &Records, format: &TableFormat) -> Result<Adjustments, String> {
+    let path = records.path();
+    let mut options = records.read_options();
     // A prediction names the unusable pictures as it reads them, which saves decoding all of them twice.
     let is_deferred = format.isolates_rows && options.format == Format::Images;
     let files = if is_deferred {
@@ -125,22 +104,17 @@ fn judge(
             _ => {}
         }
     }
-    let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
-    let excluded = rows.skipped.and(mapping.excluded_values_warning(&options.part));
-    let warnings = [
-        rows.merged_cells_warning(),
-        rows.skipped_records_warning(),
-        excluded,
-        missing_key_warning(path, &options),
-    ];
-    for warning in warnings.into_iter().flatten() {
+    let positions = options.part.positions;
+    let records =
+        records.clone().with_adjustments(Adjustments { positions, ..Adjustments::default() });
+    let (rows, warnings) = records.examine_ends();
+    for warning in warnings {
         warning!("table_layout", "{}: {warning}", path.display()).emit();
     }
     // A table for predictions may lack columns of the run whose settings it is read with.
-    if !format.isolates_rows && !format.missing.is_empty() {
-        let header =
-            open(path, options.clone()).ok().and_then(|table| table.names()).unwrap_or_default();
-        for warning in mapping.missing_column_warnings(&header) {
+    if !format.isolates_rows && !format.options.missing.is_empty() {
+        let header = records.open().ok().and_then(|table| table.names()).unwrap_or_default();
+        for warning in records.mapping().missing_column_warnings(&header) {
             warning!("table_layout", "{}: {warning}", path.display()).emit();
         }
     }
@@ -157,7 +131,7 @@ fn judge(
         .iter()
         .for_each(|skipped| note!("rows_skipped", "{}: {skipped}", path.display()).emit());
     Ok(Adjustments {
-        positions: options.part.positions,
+        positions,
         uncalculated: rows.uncalculated,
         omitted_files: files.unusable.into_keys().collect(),
     })

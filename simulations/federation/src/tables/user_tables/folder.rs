@@ -15,7 +15,7 @@ use tributary_data::source::survey::Notation;
 use tributary_job::JobSpec;
 use tributary_job::spec::DataSpec;
 
-use super::{NumberColumns, TableFile, TableFormat, tables_named};
+use super::{LocalRecords, NumberColumns, TableFormat, tables_named};
 use crate::error::{SimulationError, make_folder};
 use crate::tables::data::{DataDir, missing_table_error};
 use crate::tables::partition::{UsedColumns, hold_out, write_plain};
@@ -108,7 +108,7 @@ impl UserTables {
     /// Returns whether all tables can be read in place, without conversion. Also returns true if tables are missing,
     /// because they may be on another machine.
     pub fn are_plain(&self, job: &JobSpec) -> bool {
-        let is_plain = |files: Vec<TableFile>| files.iter().all(TableFile::is_plain);
+        let is_plain = |files: Vec<LocalRecords>| files.iter().all(LocalRecords::is_plain);
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         self.check(&job.agencies).is_err()
             || (is_split && self.detect_files(&job.agencies, &job.data).is_ok_and(is_plain))
@@ -120,8 +120,8 @@ impl UserTables {
         &self,
         agencies: &[String],
         spec: &DataSpec,
-    ) -> Result<Vec<TableFile>, SimulationError> {
-        let (numbers, mut files) = (NumberColumns::from_spec(spec), Vec::<TableFile>::new());
+    ) -> Result<Vec<LocalRecords>, SimulationError> {
+        let (numbers, mut files) = (NumberColumns::from_spec(spec), Vec::<LocalRecords>::new());
         for (path, _) in self.copy_paths(agencies, &self.original_dir()) {
             let mut format = self.format_of(&path, agencies);
             if let Some(training) = files.get(..agencies.len()) {
@@ -150,7 +150,7 @@ impl UserTables {
         let files = self.detect_files(&job.agencies, &job.data)?;
         let training = files.get(..job.agencies.len()).unwrap_or_default();
         let is_split = self.unsplit_tables(&job.agencies).is_none();
-        if is_split && !will_be_poisoned && files.iter().all(TableFile::is_plain) {
+        if is_split && !will_be_poisoned && files.iter().all(LocalRecords::is_plain) {
             return Ok(self.original_dir().with_notations(notations(training)));
         }
         make_folder(to.root())?;
@@ -193,7 +193,7 @@ impl UserTables {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Option<SimulationError> {
-        let check = |files: Vec<TableFile>| {
+        let check = |files: Vec<LocalRecords>| {
             let mut tables = files.iter().take(self.paths(agencies).len());
             tables.try_for_each(|file| file.check(spec, assets))
         };
@@ -212,7 +212,7 @@ impl UserTables {
     }
 }
 
-fn notations(files: &[TableFile]) -> Vec<Notation> {
+fn notations(files: &[LocalRecords]) -> Vec<Notation> {
     files.iter().map(|file| file.notation.clone()).collect()
 }
 

@@ -15,7 +15,7 @@ use tributary_model_files::export::read_metadata;
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::reading::{ReadingRules, column_names};
 
-use super::{TableFile, TableFormat};
+use super::{LocalRecords, TableFormat};
 use crate::error::{SimulationError, write_file};
 
 /// The summary of a run. Up to release 0.6.0, only this file had the format of the run's tables.
@@ -37,15 +37,22 @@ impl TableFormat {
         let mut settings = Self {
             rows: None,
             period_filter: None,
-            // The notations hold these, under a key that earlier releases ignore.
-            date: None,
-            first_year: None,
             trained: Vec::new(),
             ..formats.first().cloned().unwrap_or_default()
         };
+        // The notations hold the date pattern, under a key that earlier releases ignore.
+        settings.options.file.date = None;
+        settings.options.file.first_year = None;
         settings.columns.retain(|name, _| keys.contains(&column_key(name)));
+        let mapping = settings.mapping(&Default::default()).unwrap_or_default();
+        let sources = column_names(data).into_iter().flat_map(|name| mapping.inputs(&name));
+        let sources: BTreeSet<String> = sources.map(|name| column_key(&name)).collect();
+        settings.other_rules.retain(|key, _| key == "written");
+        if let Some(toml::Value::Table(formats)) = settings.other_rules.get_mut("written") {
+            formats.retain(|name, _| sources.contains(&column_key(name)));
+        }
         // Listed values keep rows from being skipped.
-        let card = settings.card.take().filter(|_| settings.skip_rows.is_some());
+        let card = settings.card.take().filter(|_| settings.options.file.skip_rows.is_some());
         for (name, column) in card.unwrap_or_default().columns {
             if keys.contains(&column_key(&name)) && !CardRules::changes_cells(&column) {
                 let listed = ColumnCard { category: column.category, ..ColumnCard::default() };
@@ -138,13 +145,13 @@ impl TableFormat {
     pub(crate) fn record_sources(
         &self,
         pooled: &Path,
-        sources: &[&TableFile],
+        sources: &[&LocalRecords],
     ) -> Result<(), SimulationError> {
         let notations = Vec::from_iter(sources.iter().map(|file| &file.notation));
         write_file(&notations_path(pooled), json!(notations).to_string().as_bytes())?;
         let settings = self.clone().with_notations(Vec::new());
         let with_card =
-            |file: &&TableFile| settings.clone().with_card_of(std::slice::from_ref(&file.path));
+            |file: &&LocalRecords| settings.clone().with_card_of(&[file.path().to_owned()]);
         let formats: Vec<Self> = sources.iter().map(with_card).collect();
         let path = sources_path(pooled);
         if !path.exists() && formats.iter().all(|format| *format == Self::default()) {
@@ -160,7 +167,7 @@ impl TableFormat {
             .and_then(|list| serde_json::from_value::<Vec<Self>>(list).ok());
         let Some(mut formats) = recorded else { return vec![self] };
         for format in &mut formats {
-            format.missing.extend(self.missing.iter().cloned());
+            format.options.missing.extend(self.options.missing.iter().cloned());
             format.columns.extend(self.columns.clone());
             for (name, column) in self.card.iter().flat_map(|card| &card.columns) {
                 let own = format.card.get_or_insert_default();
@@ -176,10 +183,10 @@ impl TableFormat {
     }
 }
 
-impl TableFile {
+impl LocalRecords {
     /// Returns the notations of the files from which this table was pooled, or else its own.
     pub fn source_notations(&self) -> Vec<Notation> {
-        let recorded = read_json(&notations_path(&self.path))
+        let recorded = read_json(&notations_path(self.path()))
             .and_then(|list| serde_json::from_value::<Vec<Notation>>(list).ok());
         // Tables that were pooled as texts have no notation.
         let is_known = |list: &Vec<Notation>| list.iter().any(|one| *one != Notation::default());

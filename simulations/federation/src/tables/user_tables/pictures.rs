@@ -5,10 +5,11 @@
 use std::path::Path;
 
 use tributary_catalogue::{ArrayCard, Codebook, PICTURE};
-use tributary_data::source::{Content, Folder, Format, ReadOptions, Shape};
+use tributary_data::records::{to_folder_shape, to_image_shape};
+use tributary_data::source::{Content, Folder, ReadOptions, Shape};
 use tributary_job::spec::{ImageShape, ModelSpec};
 
-use super::{NumberColumns, TableFile, TableFormat};
+use super::{LocalRecords, NumberColumns, TableFormat};
 use crate::error::SimulationError;
 
 /// The first of the pixel columns, which cards up to release 0.6.0 describe.
@@ -49,17 +50,6 @@ impl PictureReader {
     }
 }
 
-/// Parses `WIDTHxHEIGHT` or `WIDTHxHEIGHTxCHANNELS`.
-pub(super) fn parse_shape(text: &str) -> Result<Shape, String> {
-    let sizes: Option<Vec<u32>> = text.split('x').map(|size| size.trim().parse().ok()).collect();
-    let shape = match sizes.as_deref() {
-        Some(&[width, height]) => Shape { width, height, channels: 1 },
-        Some(&[width, height, channels]) => Shape { width, height, channels },
-        _ => return Err("must be a size such as 28x28, or 224x224x3 for colour".into()),
-    };
-    shape.check().map(|()| shape)
-}
-
 impl TableFormat {
     /// Converts pictures to the size that a model reads, unless the settings state a size.
     #[must_use]
@@ -69,15 +59,17 @@ impl TableFormat {
 
     /// Converts pictures to `size`, unless the settings state a size.
     #[must_use]
-    pub fn or_picture(self, size: Option<ImageShape>) -> Self {
-        let of_model = size.map(Shape::from).filter(|shape| shape.check().is_ok());
-        Self { picture: self.picture.or(of_model), ..self }
+    pub fn or_picture(mut self, size: Option<ImageShape>) -> Self {
+        let of_model = size.map(to_folder_shape).filter(|shape| shape.check().is_ok());
+        self.options.file.picture = self.options.file.picture.or(of_model);
+        self
     }
 
     /// Records the size with which a folder of pictures is read, so that later commands use the same.
     #[must_use]
-    pub fn with_picture_of_file(self, file: &TableFile) -> Self {
-        Self { picture: file.picture().map(Shape::from).or(self.picture), ..self }
+    pub fn with_picture_of_file(mut self, file: &LocalRecords) -> Self {
+        self.options.file.picture = file.picture_shape().or(self.options.file.picture);
+        self
     }
 
     /// Returns the size for a folder of pictures: that of the settings, of its card, or of its typical picture.
@@ -87,13 +79,14 @@ impl TableFormat {
         options: &ReadOptions,
         card: Option<&Codebook>,
     ) -> Result<Shape, SimulationError> {
-        let of_column = |name: &str| Some(Shape::from(card?.column(name)?.1.as_pictures(name)?.0));
+        let of_column =
+            |name: &str| Some(to_folder_shape(card?.column(name)?.1.as_pictures(name)?.0));
         let of_card = || of_column(PICTURE).or_else(|| of_column(FIRST_PIXEL));
         let typical = || {
             let folder = Folder::with_options(folder, Content::Texts, options).ok()?;
             self.picture_reader.choose_shape(&folder.sampled_shapes())
         };
-        let shape = self.picture.or_else(of_card).or_else(typical);
+        let shape = self.options.file.picture.or_else(of_card).or_else(typical);
         let shape = shape.ok_or_else(|| {
             "its files are named as pictures, but are links, damaged, or neither PNG nor JPEG"
                 .to_owned()
@@ -103,15 +96,14 @@ impl TableFormat {
     }
 }
 
-impl TableFile {
+impl LocalRecords {
     /// Returns the size of the pictures, if the table is a folder of pictures.
     pub fn picture(&self) -> Option<ImageShape> {
-        let shape = self.read_options.shape.filter(|_| self.read_options.format == Format::Images);
-        shape.map(ImageShape::from)
+        self.picture_shape().map(to_image_shape)
     }
 
     /// Describes a folder's pictures on a card, in the size and the columns in which they are read.
-    pub fn describe_pictures(&self, card: &mut Codebook) {
+    pub fn add_pictures_to(&self, card: &mut Codebook) {
         let Some(shape) = self.picture() else { return };
         let mut column =
             card.columns.remove(PICTURE).or(card.columns.remove(FIRST_PIXEL)).unwrap_or_default();
@@ -123,17 +115,11 @@ impl TableFile {
 
     /// Replaces the column of pictures by those of their pixels, if the job reads these.
     pub(crate) fn with_pixel_names(&self, mut names: Vec<String>) -> Vec<String> {
-        if let Some(shape) = self.read_options.shape.filter(|_| self.has_pixel_columns) {
+        if let Some(shape) = self.read_options().shape.filter(|_| self.has_pixel_columns) {
             names.retain(|name| name != PICTURE);
             names.extend((0..shape.value_count()).map(|index| format!("p{index}")));
         }
         names
-    }
-
-    /// Returns a warning if the table is a folder of pictures that use too few of their 16 bits.
-    pub fn picture_depth_warning(&self) -> Option<String> {
-        self.picture()?;
-        Folder::with_options(&self.path, Content::Texts, &self.read_options).ok()?.depth_warning()
     }
 
     /// Checks that a job which reads pixels reads exactly one picture's, because others would be a different image.
@@ -151,7 +137,7 @@ impl TableFile {
             "{}: the pictures are read as {width}x{height}x{channels}, which gives {count} pixel values, but the job reads \
              another number: state the job's size with --picture or, in a scenario, under [tables]: picture = \
              {{ width = 28, height = 28, channels = 1 }}",
-            self.path.display()
+            self.path().display()
         )))
     }
 }
@@ -163,7 +149,7 @@ mod tests {
     #[test]
     fn an_encoder_gets_its_published_size_unless_all_pictures_have_one_smaller_size() {
         let square = |side| Shape { width: side, height: side, channels: 3 };
-        let encoder = PictureReader::Encoder(square(384).into());
+        let encoder = PictureReader::Encoder(to_image_shape(square(384)));
         for (sides, expected) in [([500, 500, 500], 384), ([32, 32, 500], 384), ([32, 32, 32], 32)]
         {
             assert_eq!(encoder.choose_shape(&sides.map(square)), Some(square(expected)));

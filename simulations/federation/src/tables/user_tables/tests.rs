@@ -406,3 +406,35 @@ fn a_job_that_names_periods_reads_only_their_rows() {
     let dropped = crate::tables::partition::write_plain(&file.unwrap(), &used, &to).unwrap();
     assert_eq!((fs::read_to_string(to).unwrap().as_str(), dropped.filtered), ("x\nb\n", 3));
 }
+
+#[test]
+fn the_tables_section_takes_the_keys_of_a_mapping() {
+    let content = to_windows_1252(
+        "größe;stadt;zahl;ereignis;tage\n12.5;Köln;1.204;TRUE;3.5\n7;Ulm;2.100;FALSE;11\n",
+    );
+    let written = "[written.zahl]\ndecimal = ','";
+    let nested =
+        read("csv", &content, &format!("[file]\nencoding = 'windows-1252'\n{written}")).unwrap();
+    assert!(nested.contains("12.5,Köln,1204,"), "{nested}");
+    assert_eq!(
+        read("csv", &content, &format!("encoding = 'windows-1252'\n{written}")).unwrap(),
+        nested
+    );
+    let hidden =
+        read("csv", PLAIN.as_bytes(), "unmapped = 'hide'\ncolumns.stadt = {}").unwrap_err();
+    assert!(hidden.contains("größe") || hidden.contains("ereignis"), "{hidden}");
+
+    let error = |text: &str| tributary_settings::read::<TableFormat>(text).unwrap_err().to_string();
+    assert!(error("writen = {}").contains("did you mean `written`?"));
+    assert!(error("sheet = 'a'\nfile.sheet = 'b'").contains("also stated"));
+}
+
+#[test]
+fn stored_settings_are_read_back_unchanged() {
+    let text = "sheet = 'a'\nmissing = ['x=9']\nfile.columns = ['x']\ncolumns.y.from = 'x'\nwritten.x.decimal = ','";
+    let format: TableFormat = toml::from_str(text).unwrap();
+    let mut stored = serde_json::json!(format);
+    // Earlier releases stored a null for each setting that was not stated.
+    stored["encoding"] = serde_json::Value::Null;
+    assert_eq!(serde_json::from_value::<TableFormat>(stored).unwrap(), format);
+}

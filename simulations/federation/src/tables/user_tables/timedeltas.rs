@@ -18,8 +18,8 @@ impl TableFormat {
     /// Reads the time spans of `tables` in days, unless the settings name a unit, or a card states their values in the stored one.
     /// Returns the settings, and a decision for each column of time spans whose unit was left open.
     #[must_use]
-    pub fn or_timedeltas_in_days(self, tables: &[&Path]) -> (Self, Vec<Decision>) {
-        if self.timedeltas.is_some() {
+    pub fn or_timedeltas_in_days(mut self, tables: &[&Path]) -> (Self, Vec<Decision>) {
+        if self.options.file.timedeltas.is_some() {
             return (self, Vec::new());
         }
         let (mut columns, mut described) = (BTreeSet::new(), None);
@@ -30,7 +30,8 @@ impl TableFormat {
         }
         let decisions = columns.iter().map(|name| explain_unit(name, described.as_deref()));
         let unit = if described.is_some() { Timedeltas::Stored } else { Timedeltas::Days };
-        (Self { timedeltas: (!columns.is_empty()).then_some(unit), ..self }, decisions.collect())
+        self.options.file.timedeltas = (!columns.is_empty()).then_some(unit);
+        (self, decisions.collect())
     }
 
     /// Checks that `tables` store the time spans in each of `columns` in one unit, unless the settings say how to read them.
@@ -42,7 +43,7 @@ impl TableFormat {
         tables: &[&Path],
         columns: &[String],
     ) -> Result<(), SimulationError> {
-        if self.timedeltas.is_some() {
+        if self.options.file.timedeltas.is_some() {
             return Ok(());
         }
         let mut units = BTreeMap::<String, BTreeSet<i64>>::new();
@@ -62,17 +63,9 @@ impl TableFormat {
 
     /// Reads time spans in the units that the table's card states, as a node does, unless the settings name a unit.
     #[must_use]
-    pub(crate) fn or_timedeltas_by_card(self) -> Self {
-        Self { timedeltas: self.timedeltas.or(Some(Timedeltas::Card)), ..self }
-    }
-
-    /// Returns the mapping's setting for time spans.
-    pub(super) fn timedeltas_setting(&self) -> Option<String> {
-        match self.timedeltas? {
-            Timedeltas::Stored => None,
-            Timedeltas::Days => Some("days".to_owned()),
-            Timedeltas::Card => Some("card".to_owned()),
-        }
+    pub(crate) fn or_timedeltas_by_card(mut self) -> Self {
+        self.options.file.timedeltas.get_or_insert(Timedeltas::Card);
+        self
     }
 
     fn find_timedeltas(&self, table: &Path) -> BTreeMap<String, BTreeSet<i64>> {

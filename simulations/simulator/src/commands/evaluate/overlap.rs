@@ -9,7 +9,7 @@ use tributary_analysis_client::evaluation::text_columns;
 use tributary_federation::SimulationError;
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::tables::text_table::{TextTable, cells};
-use tributary_federation::tables::user_tables::{NumberColumns, TableFile, TableFormat};
+use tributary_federation::tables::user_tables::{LocalRecords, NumberColumns, TableFormat};
 use tributary_job::spec::DataSpec;
 
 /// The length from which a record is taken not to occur in two datasets by chance.
@@ -24,7 +24,7 @@ pub(super) struct Texts {
 
 impl Texts {
     /// Reads the cells of a table.
-    pub fn read(file: &TableFile) -> Result<Self, SimulationError> {
+    pub fn read(file: &LocalRecords) -> Result<Self, SimulationError> {
         let mut texts = Self { hasher: RandomState::new(), cells: HashSet::new(), rows: 0 };
         let mut table = TextTable::open(file)?;
         while let Some(row) = table.next()? {

@@ -8,12 +8,13 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use tributary_analysis_client::evaluation::{Candidate, EvaluateArgs, PlannedJob};
 use tributary_data::source::table_name;
+use tributary_drafting::arguments::DraftArgs;
 use tributary_drafting::sanitise_name;
 use tributary_federation::SimulationError;
 use tributary_federation::query::{LocalFiles, catalogue};
 use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::{
-    NumberColumns, TableFile, TableFormat, read_in_any_format,
+    LocalRecords, NumberColumns, TableFormat, read_in_any_format,
 };
 use tributary_job::JobSpec;
 use tributary_messages::warning;
@@ -91,7 +92,7 @@ impl<'a> Tables<'a> {
     }
 
     /// Returns the table with all records.
-    pub fn file(&self) -> Result<TableFile, SimulationError> {
+    pub fn file(&self) -> Result<LocalRecords, SimulationError> {
         self.format.detect_file_format(&self.table, &NumberColumns::none())
     }
 
@@ -101,13 +102,17 @@ impl<'a> Tables<'a> {
         let [_, tables, _] = self.format.candidates_from_run(&defaults.tables);
         // The agencies' folders need not meet the conditions on a site column.
         let added_column = self.agency_folders.and(self.split.site.clone());
-        let options = Options {
+        let draft = DraftArgs {
             base: Some(base.to_owned()),
             target: Vec::from_iter(args.target.clone()),
             prompt: args.prompt.clone(),
             context: args.context,
-            site: args.site.clone(),
             ignore: Vec::from_iter(added_column),
+            ..defaults.draft
+        };
+        let options = Options {
+            draft,
+            site: args.site.clone(),
             is_evaluation: true,
             out: Some(out.clone()),
             tables,
@@ -171,6 +176,7 @@ fn options_of_new(args: &EvaluateArgs, table: &Path) -> Result<Options> {
     // A language model reads no numbers, so the decimal mark only keeps `new` from asking for one.
     let words = ["new", POOLED_TABLE, "--base", "base", "--replace", "--decimal", "."];
     let defaults = New::try_parse_from(words)?.options;
-    let (person, epsilon) = (args.person.clone(), args.epsilon);
-    Ok(Options { table: table.to_owned(), person, epsilon, ..defaults })
+    let draft =
+        DraftArgs { person: args.person.clone(), epsilon: Some(args.epsilon), ..defaults.draft };
+    Ok(Options { table: table.to_owned(), draft, ..defaults })
 }

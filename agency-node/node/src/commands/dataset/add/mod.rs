@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use tributary_catalogue::Codebook;
+use tributary_data::mapping::FormatOptions;
 use tributary_messages::warning;
 use tributary_process::shell::quoted;
 use tributary_wire::DatasetName;
 
 use super::card::codebook;
-use super::table_location::TableLocationArgs;
 use super::{check, format_detection, share, unit};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, MIN_DELTA, ProtectedUnit};
 use crate::clock::timestamp;
@@ -46,7 +46,7 @@ pub struct AddArgs {
     #[arg(long = "file-format", visible_alias = "format", value_name = "FORMAT", value_parser = Kind::NAMES)]
     pub(crate) format: Option<String>,
     #[command(flatten)]
-    part: TableLocationArgs,
+    table: FormatOptions,
     /// A TOML file that maps the table's columns to those that jobs use. It is validated and stored; you can replace it
     /// later with `dataset map`.
     #[arg(long, value_name = "MAPPING.toml")]
@@ -98,7 +98,7 @@ impl AddArgs {
             name: DatasetArgument::new(name),
             path,
             format: None,
-            part: TableLocationArgs::default(),
+            table: FormatOptions::default(),
             mapping: None,
             declared_records: None,
             epsilon_limit,
@@ -158,7 +158,7 @@ impl AddArgs {
         let dir = self.dir.open()?;
         let path = location::absolute(&self.path)
             .with_context(|| format!("dataset file {}", self.path.display()))?;
-        let mapping = self.part.clone().add_to_mapping(mapping)?;
+        let mapping = super::table_location::add_options(mapping, &self.table)?;
         let mut source =
             Source { kind: self.format.clone().unwrap_or_default(), mapping, ..Source::default() };
         let registered = dir.storage().await?.datasets().await?;

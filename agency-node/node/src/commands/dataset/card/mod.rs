@@ -428,7 +428,7 @@ fn wrong_picture_sizes(
         };
         let count = pixels.width();
         let differs = match mapped {
-            Some(own) => own != Shape::from(picture),
+            Some(own) => own != tributary_data::records::to_folder_shape(picture),
             None => !pixels.is_array() && (!has(count.saturating_sub(1)) || has(count)),
         };
         differs.then(|| SettingError {
