@@ -100,8 +100,8 @@ const LAYOUT_HELP: &str = "Read fixed-width text with the field positions in thi
     `name`, `start`, either `end` or `width`, and optionally `decimals` (the number of implied decimal places)";
 
 const PICTURE_HELP: &str = "For a folder of pictures, the size to which each is converted, such as `28x28` for greyscale or \
-    `224x224x3` for colour [default: the size on the card or codebook. Without one, a local command takes the input size of \
-    the model, or else the pictures' median size, limited to 256 pixels a side for your own network and to 96 for a \
+    `224x224x3` for colour [default: the size on the card or codebook. Without one, `new` takes the input size of \
+    the model in --base or --network, or else the pictures' median size, limited to 256 pixels a side for your own network and to 96 for a \
     regression on the pixels]";
 
 /// The options of a command that opens a table.
