@@ -85,7 +85,7 @@ class Release:
         mounts = "|".join(mount["mountPath"] for mount in self.pod["containers"][0]["volumeMounts"])
         text = re.sub(rf"(?<![\w/.])({mounts})\b", lambda found: f"{self.root}{found[1]}", text)
         # The pod's own name in the cluster's DNS is an address of this machine, too.
-        own = rf"(?:0\.0\.0\.0|\$\(POD_NAME\)\.{self.program.name}-metrics\.default\.svc):(\d+)"
+        own = rf"(?:\[::\]|\$\(POD_NAME\)\.{self.program.name}-metrics\.default\.svc):(\d+)"
         return re.sub(own, lambda found: f"127.0.0.1:{self.port(int(found[1]))}", text)
 
     def apply(self, objects: list[Object]) -> None:

@@ -111,12 +111,13 @@ impl DataDir {
         Ok(Config::load(&self.0)?)
     }
 
-    /// The policy that the configuration names.
+    /// The policy that the configuration names, within the memory of this machine or container.
     ///
     /// # Errors
     /// As [`policy_file::load`].
     pub fn policy(&self, config: &Config) -> anyhow::Result<Policy> {
-        let policy = policy_file::load(&self.0.join(&config.policy))?;
+        let memory_mib = tributary_process::machine_memory().map(|bytes| bytes >> 20);
+        let policy = policy_file::load(&self.0.join(&config.policy))?.within_memory(memory_mib);
         Ok(Policy {
             machine: self.trainers(config, config.trainer, &policy).machine(),
             prepared_limit_mib: config.prepared.as_ref().map(|prepared| prepared.limit_mib),

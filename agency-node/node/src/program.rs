@@ -28,6 +28,9 @@ const ONLY_THE_NODE: &str = "This installation is an agency's, and has only the 
 /// Runs the program that the first argument names: an agency's `tributary`, or else `agency-node`.
 // This function is not generic, because a generic function would make every calling crate compile all commands again.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
+    if let Some(code) = tributary_process::supervise_if_first_process() {
+        return code;
+    }
     if program_name(&arguments) == Some(TRIBUTARY) {
         return installed::enter(&arguments, tributary).unwrap_or_else(|| run_tributary(arguments));
     }

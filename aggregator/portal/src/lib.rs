@@ -88,7 +88,7 @@ impl PortalListener {
     /// Fails if the port is in use, or the certificate cannot be used.
     pub async fn bind(dir: &DataDir, settings: &PortalConfig) -> anyhow::Result<Self> {
         let tls = portal_tls(dir, settings)?;
-        let listener = tributary_daemon::machine::listen("portal.listen", settings.listen).await?;
+        let listener = tributary_daemon::machine::listen("portal.listen", settings.listen)?;
         Ok(Self { listener, tls })
     }
 

@@ -9,7 +9,6 @@ pub mod cluster;
 mod fixtures;
 pub mod hub;
 mod job_board;
-mod machine_memory;
 #[warn(clippy::indexing_slicing)]
 mod membership;
 pub mod metrics;

@@ -12,6 +12,9 @@ use crate::serve::serve;
 
 /// Runs the program with these arguments, of which the first is the program's name.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
+    if let Some(code) = tributary_process::supervise_if_first_process() {
+        return code;
+    }
     let matches = tributary_commands::command().get_matches_from(arguments);
     execute(Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()))
 }

@@ -43,12 +43,12 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let store = dir.store().await?;
     let object_store_responded = crate::sweeper::check_object_store(&dir, &config, &store).await?;
     crate::cluster::check_settings(&dir, &config, &store).await?;
-    let listener = tributary_daemon::machine::listen("listen", config.listen).await?;
+    let listener = tributary_daemon::machine::listen("listen", config.listen)?;
     let _running = ServiceLock::acquire(&dir, config.listen)?;
     let metrics = Arc::new(Metrics::new());
     let metrics_listener = match config.metrics {
         Some(address) => {
-            Some(tributary_daemon::monitoring::bind(address).await.map_err(anyhow::Error::msg)?)
+            Some(tributary_daemon::monitoring::bind(address).map_err(anyhow::Error::msg)?)
         }
         None => None,
     };
@@ -73,6 +73,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         tokio::spawn(crate::job_board::run(store.clone(), metrics.clone(), board_sender));
     let membership = MembershipService {
         board,
+        dir: dir.clone(),
         store: store.clone(),
         trust: trust.clone(),
         identity: identity.clone(),

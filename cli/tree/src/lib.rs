@@ -22,6 +22,9 @@ pub use self::tree::command;
 
 /// Runs the program that the first argument names, or `default` if that is no program's name.
 pub fn run(default: Program, mut arguments: Vec<OsString>) -> ExitCode {
+    if let Some(code) = tributary_process::supervise_if_first_process() {
+        return code;
+    }
     if let Some(code) = events::enter() {
         return code;
     }

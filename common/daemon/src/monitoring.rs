@@ -49,8 +49,8 @@ pub trait MonitoringSource: Send + Sync + 'static {
 ///
 /// # Errors
 /// If the address cannot be bound. The message includes the likely remedy.
-pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
-    TcpListener::bind(address).await.map_err(|e| {
+pub fn bind(address: SocketAddr) -> Result<TcpListener, String> {
+    crate::machine::bind(address).map_err(|e| {
         format!(
             "listening on {address} for metrics and health: {e}; {} (the `metrics` setting selects this address)",
             crate::machine::listen_advice(&e)
@@ -141,7 +141,7 @@ mod tests {
 
     #[tokio::test]
     async fn listener_serves_only_metrics_healthz_and_readyz() {
-        let listener = bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let listener = bind(([127, 0, 0, 1], 0).into()).unwrap();
         let address = listener.local_addr().unwrap();
         let daemon = Arc::new(FakeDaemon(AtomicBool::new(false)));
         tokio::spawn(serve(listener, daemon.clone()));
@@ -169,7 +169,7 @@ mod tests {
                 .contains(" 200 ")
         );
         // The error reports that the port is in use.
-        let taken = bind(address).await.unwrap_err();
+        let taken = bind(address).unwrap_err();
         assert!(taken.contains(&address.to_string()) && taken.contains("`metrics`"), "{taken}");
     }
 

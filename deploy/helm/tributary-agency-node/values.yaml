@@ -6,7 +6,7 @@ aggregator: ""
 # Required: the contents of policy.toml, for example from --set-file policy=policy.toml. There is no default policy.
 policy: ""
 
-# A Secret with the enrolment token under the key `token`. Default: the Helm release name followed by -token.
+# A Secret with the invitation or the enrolment token under the key `token`. Default: the Helm release name followed by -token.
 tokenSecret: ""
 
 # A Secret with tls.crt and tls.key (PKCS#8) from the agency's own CA. By default, the aggregator issues the
@@ -63,7 +63,7 @@ stopped: false
 # Arguments of one command that a Kubernetes Job runs in place of the daemon. Example: [backup, restore, /backup/FILE].
 maintenance: []
 
-# If you set a memory limit, keep it above the policy's `max_memory_mib`.
+# If you set a memory limit, the node admits only the jobs whose estimated memory fits into it.
 resources:
   requests:
     cpu: "1"

@@ -1,12 +1,14 @@
 # The guide is docs/operations/kubernetes.md.
 
-# Required: the DNS names or IP addresses that nodes connect to. The server certificate lists them.
+# Required, unless `address` is set: the DNS names or IP addresses that nodes connect to. The server certificate lists them.
 hosts: []
+# The public address, https://HOST:PORT, which invitations name. Default: the first entry of `hosts`, with `service.port`.
+address: ""
 
 # The federation's name in its certificates. It is used only at the first start.
 federation: tributary
 
-# Additional text for aggregator.toml. The chart sets `listen`, `metrics`, `hosts`, `[portal]` and `[cluster]`.
+# Additional text for aggregator.toml. The chart sets `listen`, `address`, `metrics`, `hosts`, `[portal]` and `[cluster]`.
 settings: ""
 
 # The number of aggregator processes. More than one requires `keysSecret`, and a PostgreSQL database under `[store]` in

@@ -1,6 +1,7 @@
 //! The client side of enrolment. Using only a token, the client authenticates the aggregator, sends its certificate
 //! request and validates the reply.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::SystemTime;
 
@@ -32,6 +33,8 @@ pub struct Enrolment {
     pub aggregator_signing_key: [u8; 32],
     /// The enrolled member.
     pub member: Member,
+    /// The text of each dataset's codebook. The names are valid, but the texts are not checked.
+    pub codebooks: BTreeMap<String, String>,
 }
 
 /// A certificate issued by an agency's own CA, with its private key.
@@ -114,6 +117,7 @@ pub async fn enrol_with_request(
         credentials: NodeCredentials { ca_pem: reply.ca_pem, chain_pem, key_pem },
         aggregator_signing_key: reply.aggregator_signing_key,
         member: reply.member,
+        codebooks: reply.codebooks,
     })
 }
 
@@ -146,6 +150,7 @@ pub async fn enrol_with_own_certificate(
         credentials: NodeCredentials { ca_pem: reply.ca_pem, chain_pem, key_pem },
         aggregator_signing_key: reply.aggregator_signing_key,
         member: reply.member,
+        codebooks: reply.codebooks,
     })
 }
 

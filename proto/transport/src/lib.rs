@@ -33,7 +33,6 @@ pub use enrol::{
 };
 pub use error::{Step, TransportError};
 pub use peer::{PeerIdentity, PeerInfo, remote_address, require_agency, require_member};
-pub use pki::attachment::MAX_CODEBOOKS;
 pub use pki::ca::{CaError, CertificateAuthority};
 pub use pki::certificate::Fingerprint;
 pub use pki::credentials::{CredentialsError, NodeCredentials, ServerCredentials};

@@ -1,5 +1,6 @@
 //! The validated enrolment request and reply. They are independent of the generated protobuf types.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use zeroize::Zeroizing;
@@ -32,6 +33,8 @@ pub struct Enrolled {
     pub aggregator_signing_key: [u8; 32],
     /// The enrolled member.
     pub member: Member,
+    /// The text of each dataset's codebook. The names are valid, but the texts are not checked.
+    pub codebooks: BTreeMap<String, String>,
 }
 
 impl fmt::Debug for Enrol {

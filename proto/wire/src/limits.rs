@@ -17,6 +17,10 @@ pub const MAX_WAITING_JOBS: usize = 128;
 pub const MAX_TRAINING_JOBS: u32 = 16;
 /// Maximum size of a dataset card, in bytes of canonical JSON.
 pub const MAX_CARD_BYTES: usize = 128 * 1024;
+/// Maximum number of codebooks in an invitation or an enrolment reply.
+pub const MAX_CODEBOOKS: usize = 32;
+/// Maximum total size of the codebooks in an enrolment reply, which leaves room for its certificates.
+pub const MAX_CODEBOOKS_BYTES: usize = MAX_MESSAGE_BYTES - 4 * MAX_PEM_BYTES;
 /// Maximum size of the policy limits that an agency publishes for all of its datasets combined, in bytes of JSON.
 pub const MAX_LIMITS_BYTES: usize = 128 * 1024;
 /// Maximum number of datasets that a node may list as withdrawn.

@@ -335,9 +335,15 @@ fn enrolment_round_trips_and_hides_its_token() {
         ca_pem: "ca".into(),
         aggregator_signing_key: [6; 32],
         member: "north".parse().unwrap(),
+        codebooks: [("visits".into(), "title = 'Visits'".into())].into(),
     };
     let wire = v1::EnrolReply::from(reply.clone());
     assert_eq!(enrolment::Enrolled::try_from(wire.clone()), Ok(reply));
+    for (dataset, count) in [("../policy", 1), ("", 1), ("visits", 33)] {
+        let codebook = v1::DatasetCodebook { dataset: dataset.into(), text: String::new() };
+        let invalid = v1::EnrolReply { codebooks: vec![codebook; count], ..wire.clone() };
+        assert!(enrolment::Enrolled::try_from(invalid).is_err(), "{dataset}");
+    }
     let invalid_member_name = v1::EnrolReply { member: "North!".into(), ..wire };
     assert!(matches!(
         enrolment::Enrolled::try_from(invalid_member_name),

@@ -458,8 +458,9 @@ impl Engine {
     /// Replaces the policy. The new policy also applies to running jobs, as soon as they next start a round or charge
     /// an attempt.
     pub fn set_policy(&mut self, policy: Policy) {
-        // Keep the settings that come from `node.toml` and not from the policy file.
-        let Policy { ref machine, prepared_limit_mib, .. } = self.setup.policy;
+        // Keep the settings that come from `node.toml` or the machine, and not from the policy file.
+        let Policy { ref machine, prepared_limit_mib, machine_memory_mib, .. } = self.setup.policy;
+        let policy = policy.within_memory(machine_memory_mib);
         self.setup.policy = Policy { machine: machine.clone(), prepared_limit_mib, ..policy };
         self.study_replies.invalidate();
         self.recheck_policy();

@@ -67,6 +67,9 @@ pub struct Policy {
     /// The limit in MiB of this node's store of prepared records, or `None` if it has no store. The node takes it from `node.toml`.
     #[serde(skip)]
     pub prepared_limit_mib: Option<u64>,
+    /// The memory in MiB of this node's machine or container, if it is known. [`Self::within_memory`] sets it.
+    #[serde(skip)]
+    pub machine_memory_mib: Option<u64>,
     /// Hashes of the networks that may run in the family `graph`; any network if left out. However, a network that is
     /// not listed here can never run in privacy mode `none` or be approved by `approval.auto`.
     #[serde(default)]
@@ -123,7 +126,7 @@ pub struct Policy {
     #[serde(default = "default_training_jobs")]
     pub max_training_jobs: u32,
     /// Maximum estimated memory in MiB for all training jobs together. A query does not count towards that total, and
-    /// may use the same amount in addition.
+    /// may use the same amount in addition. The node lowers this limit to four fifths of its machine's or container's memory.
     #[serde(default = "default_memory_mib")]
     pub max_memory_mib: u64,
     /// Maximum estimated disk space in MiB for the states of all training jobs together.
@@ -253,10 +256,35 @@ impl Refusal {
     }
 }
 
+/// Returns the part of a machine's memory that the estimates of jobs may add up to.
+fn share_for_jobs(machine_memory_mib: u64) -> u64 {
+    machine_memory_mib / 5 * 4
+}
+
 impl Policy {
     /// Returns the configured number of threads, limited by the policy.
     pub fn threads(&self, configured: NonZeroUsize) -> NonZeroUsize {
         self.max_threads.map_or(configured, |max| configured.min(max))
+    }
+
+    /// Returns the policy for a machine or container with this much memory. A fifth of it is left for
+    /// [`Self::extra_thread_bytes`].
+    #[must_use]
+    pub fn within_memory(self, machine_memory_mib: Option<u64>) -> Self {
+        let available = machine_memory_mib.map_or(u64::MAX, share_for_jobs);
+        Self { max_memory_mib: self.max_memory_mib.min(available), machine_memory_mib, ..self }
+    }
+
+    /// Says that the machine's memory limits the jobs, if it does and the policy file does not.
+    pub fn describe_machine_limit(&self) -> Option<String> {
+        let machine = self.machine_memory_mib?;
+        (share_for_jobs(machine) == self.max_memory_mib).then(|| {
+            format!(
+                "this machine or container has {machine} MiB of memory, so jobs may use at most {} MiB, whatever \
+                 max_memory_mib says",
+                self.max_memory_mib
+            )
+        })
     }
 
     /// Returns the memory in bytes that additional training threads may use for their partial gradient sums, on top of
@@ -415,10 +443,10 @@ impl Policy {
         }
         let memory = resources::memory_mib(job, declared_records, self);
         if memory > self.max_memory_mib {
-            return refuse(format!(
-                "the job needs {memory} MiB of memory; the policy allows at most {}",
-                self.max_memory_mib
-            ));
+            let limit = self
+                .describe_machine_limit()
+                .unwrap_or_else(|| format!("the policy allows at most {}", self.max_memory_mib));
+            return refuse(format!("the job needs {memory} MiB of memory; {limit}"));
         }
         let disk = resources::disk_mib(job);
         if disk > self.max_disk_mib {

@@ -10,17 +10,18 @@ use time::OffsetDateTime;
 use tributary_catalogue::{Codebook, MAX_CARD_BYTES, SharedCodebook, card_path};
 use tributary_data::periods::DateSource;
 use tributary_process::shell::quoted;
+use tributary_process::streams;
 
 use crate::state::storage::DatasetRow;
 
 /// The folder of the data directory with the codebooks that the node has received.
 pub const FOLDER: &str = "codebooks";
 
-/// Reads and validates a codebook file.
+/// Reads and validates a codebook file, or standard input for `-`.
 pub fn read(file: &Path) -> anyhow::Result<SharedCodebook> {
     let read = || {
         let mut text = String::new();
-        std::fs::File::open(file)?.take(2 * MAX_CARD_BYTES as u64).read_to_string(&mut text)?;
+        streams::open_input(file)?.take(2 * MAX_CARD_BYTES as u64).read_to_string(&mut text)?;
         anyhow::Ok(SharedCodebook::from_toml(&text)?)
     };
     read().with_context(|| file.display().to_string())

@@ -62,7 +62,7 @@ async fn run(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Result<()> 
         None => metrics,
     });
     let metrics_listener = match config.metrics {
-        Some(address) => Some(monitoring::bind(address).await.map_err(anyhow::Error::msg)?),
+        Some(address) => Some(monitoring::bind(address).map_err(anyhow::Error::msg)?),
         None => None,
     };
     let node_settings = NodeSettings { dir, config: &config, trainer };

@@ -213,6 +213,7 @@ async fn restore_engine(
         }
     }
     setup.policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
+    setup.policy.describe_machine_limit().inspect(|limit| tracing::info!("{limit}"));
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let mut engine = Engine::new(setup, ledger);
     operator.update_budgets(&storage.datasets().await?, &engine);

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use anyhow::{bail, ensure};
 use clap::Args;
 use tributary_arguments::Output;
+use tributary_process::streams::read_input;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::pki::certificate;
 use tributary_transport::{CertificateRequest, ClientOptions, Invitation, renew};
 
 use super::DataDirArg;
 use super::enrol::redeem_token;
-use crate::commands::support::io::read_secret;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 
@@ -35,7 +35,7 @@ impl Renew {
         let _lock = dir.lock("renew")?;
         let config = dir.config()?;
         match self.token_file {
-            Some(file) => renew_with_token(&dir, &config, &read_secret(&file, "token")?).await?,
+            Some(file) => renew_with_token(&dir, &config, &read_input(&file, "token")?).await?,
             None => renew_with_certificate(&dir, &config).await?,
         }
         let expiry = dir.credentials(&config)?.not_after()?;

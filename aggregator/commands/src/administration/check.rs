@@ -3,7 +3,7 @@
 
 use std::fs::OpenOptions;
 use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
@@ -14,7 +14,7 @@ use tributary_control_plane::identity::sign_in::SignIn;
 use tributary_control_plane::models::signed_release;
 use tributary_control_plane::notices;
 use tributary_daemon::data_dir::file_modes::{self, FilePermissions};
-use tributary_daemon::notifications;
+use tributary_daemon::{machine, notifications};
 use tributary_store::Store;
 
 /// Checks a data directory; returns warnings. Nothing is changed, and no database is migrated.
@@ -135,18 +135,18 @@ fn is_writable(dir: &DataDir) -> bool {
 
 /// Whether another program is listening on `address`.
 pub fn is_address_in_use(address: SocketAddr) -> bool {
-    TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    machine::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
 /// Tests that the service could bind `address`, the value of the setting named `key`. Returns a warning if the
 /// operating system user who runs this command lacks permission to bind it.
 fn check_port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
-    match TcpListener::bind(address) {
+    match machine::bind(address) {
         Ok(_) => Ok(None),
         // The service may have privileges that this command lacks.
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Some(format!(
             "{key}: {address} cannot be tested as this user: {error}; {}",
-            tributary_daemon::machine::listen_advice(&error)
+            machine::listen_advice(&error)
         ))),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             bail!("{key}: {address}: {error}; stop the other program, or choose another port")
@@ -193,7 +193,7 @@ mod tests {
 
     #[tokio::test]
     async fn port_in_use_is_an_error_unless_the_service_holds_it() {
-        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let (_folder, dir, config) = directory(other.local_addr().unwrap().port());
         assert!(is_address_in_use(config.listen));
         let error = check(&dir, &config).unwrap_err().to_string();

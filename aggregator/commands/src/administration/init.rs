@@ -12,6 +12,7 @@ use tributary_control_plane::identity::authorities;
 use tributary_control_plane::identity::key_bundle::KeyBundle;
 use tributary_process::shell::quoted;
 use tributary_secagg::Identity;
+use tributary_transport::client::address;
 
 /// Create a data directory: certificate authority, signing key, configuration.
 #[derive(Debug, Args)]
@@ -19,9 +20,12 @@ pub struct Init {
     /// The directory to create.
     #[arg(long, env = "TRIBUTARY_AGGREGATOR_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// Address to listen on.
-    #[arg(long, default_value = "0.0.0.0:7443")]
+    /// Address to listen on. The default accepts IPv4 and IPv6.
+    #[arg(long, default_value = "[::]:7443")]
     listen: SocketAddr,
+    /// The public address, https://HOST:PORT, which invitations name. Default: the first --host, with the port of --listen.
+    #[arg(long, value_name = "URL")]
+    address: Option<String>,
     /// DNS name or IP address at which nodes reach the service. May be repeated. The IP address of --listen is added to
     /// these hosts, unless it is a wildcard such as 0.0.0.0.
     #[arg(long = "host", value_name = "HOST")]
@@ -31,7 +35,7 @@ pub struct Init {
     name: String,
     /// Copy this file to aggregator.toml in the data directory. If the directory is already initialised, only
     /// aggregator.toml is replaced, so the command can run before every start of the service.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["listen", "hosts"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["listen", "address", "hosts"])]
     settings: Option<PathBuf>,
     /// Initialise an additional cluster process with the keys in this file, written by `tributary aggregator keys
     /// export`. A directory that is already initialised keeps its keys.
@@ -103,8 +107,12 @@ impl Init {
         if !ip.is_unspecified() && !hosts.contains(&ip.to_string()) {
             hosts.push(ip.to_string());
         }
-        let minimal_settings =
+        let mut minimal_settings =
             format!("listen = \"{}\"\nhosts = {}", self.listen, toml::Value::from(hosts));
+        if let Some(public) = &self.address {
+            address::check(public).context("--address")?;
+            minimal_settings += &format!("\naddress = {}", toml::Value::from(public.as_str()));
+        }
         let config = Config::parse(&minimal_settings).map_err(anyhow::Error::msg);
         let config = config.context("use --host to specify the host name that nodes connect to")?;
         // Write the defaults too, so that operators see the available settings.

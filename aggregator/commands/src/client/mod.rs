@@ -18,7 +18,7 @@ mod projects;
 mod results;
 mod tensors;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::SystemTime;
 
 use anyhow::Context;
@@ -38,7 +38,6 @@ use tributary_transport::v1::control_client::ControlClient;
 use tributary_transport::{ClientOptions, NodeCredentials, TransportError, control_client, renew};
 use tributary_wire::v1;
 use tributary_wire::{Text, control::JobName};
-use zeroize::Zeroizing;
 
 use identity::{IDENTITY_FILE, Settings};
 use pinned_roster::PinnedRoster;
@@ -200,17 +199,4 @@ fn status_to_error(status: Status) -> anyhow::Error {
             statuses::read_error_code(&status).error(text).into()
         }
     }
-}
-
-/// Reads an enrolment token or an invitation from a file, or from standard input for `-`.
-///
-/// # Errors
-/// If it cannot be read.
-pub fn read_token(file: &PathBuf) -> anyhow::Result<Zeroizing<String>> {
-    let text = if file.as_os_str() == "-" {
-        std::io::read_to_string(std::io::stdin()).context("reading the token")?
-    } else {
-        std::fs::read_to_string(file).with_context(|| format!("token file {}", file.display()))?
-    };
-    Ok(Zeroizing::new(text))
 }

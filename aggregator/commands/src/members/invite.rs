@@ -2,14 +2,17 @@
 //! command, which lists the public keys that agencies verify and pin.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, ensure};
 use serde_json::json;
 use tributary_arguments::Output;
+use tributary_control_plane::data_dir::codebooks::Codebooks;
 use tributary_control_plane::identity::admission;
 use tributary_messages::note;
+use tributary_process::streams;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::client::address;
 use tributary_transport::roster::RosterFingerprint;
@@ -17,7 +20,7 @@ use tributary_transport::{EnrolmentToken, Invitation, Member, PersonName, Role};
 use tributary_wire::AgencyName;
 use tributary_wire::control::IssuedToken;
 
-use super::codebook::Codebooks;
+use super::codebook;
 use crate::output;
 use crate::target::TargetArgs;
 
@@ -43,14 +46,14 @@ pub(crate) struct Invite {
     /// These and all later invitations of agencies carry it. May be given several times.
     #[arg(long, value_name = "DATASET.card.toml")]
     codebook: Vec<PathBuf>,
-    /// The folder for the files NAME.invitation.
+    /// The folder for the files NAME.invitation. `-` writes the invitation of one member to standard output.
     #[arg(long, value_name = "DIR", default_value = "invitations")]
     out: PathBuf,
     /// Number of hours until the invitations expire; at least 1.
     #[arg(long, default_value_t = 72, value_name = "HOURS")]
     valid_hours: u32,
-    /// The address at which members reach the aggregator, https://HOST:PORT. Default: the first entry of `hosts` in
-    /// aggregator.toml, with the port of `listen`.
+    /// The address at which members reach the aggregator, https://HOST:PORT. Default: the public address of
+    /// aggregator.toml, or the address that the --identity uses.
     #[arg(long, value_name = "URL")]
     address: Option<String>,
     /// Write a new invitation even if the agency is already enrolled or its invitation file has not expired. The earlier
@@ -75,23 +78,34 @@ impl Invite {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         admission::check_token_validity(self.valid_hours)?;
         let members = self.members().context("no invitation was written")?;
-        let mut codebooks = Codebooks::load(&self.target)?;
+        let mut stream = streams::is_stream(&self.out).then(streams::take_output).transpose()?;
+        ensure!(
+            stream.is_none() || members.len() == 1,
+            "`--out -` writes one invitation, because each is a secret of its member: run the command once for each"
+        );
+        let mut codebooks = Codebooks::load(&self.target.folder()?)?;
         for file in &self.codebook {
-            codebooks.insert(file, None).context("no invitation was written")?;
+            codebook::insert_file(&mut codebooks, file, None)
+                .context("no invitation was written")?;
         }
         let mut client = self.target.open().await?;
         let aggregator = self.address.clone().unwrap_or_else(|| client.aggregator.clone());
         address::check(&aggregator)?;
         let enrolled = client.agencies().await?.into_iter().filter(|agency| !agency.revoked);
         let enrolled: BTreeSet<AgencyName> = enrolled.map(|agency| agency.agency).collect();
-        tributary_files::create_folder(&self.out)?;
+        if stream.is_none() {
+            tributary_files::create_folder(&self.out)?;
+        }
         if !self.codebook.is_empty() {
             codebooks.save()?;
         }
         let mut written_count = 0;
         for (member, path) in members {
             if !self.again && member.agency().is_some_and(|agency| enrolled.contains(agency)) {
-                println!("{member} is already enrolled; use --again to invite it anyway");
+                let message =
+                    format!("{member} is already enrolled; use --again to invite it anyway");
+                ensure!(stream.is_none(), message);
+                println!("{message}");
                 continue;
             }
             let (command, codebooks) = match member {
@@ -105,7 +119,9 @@ impl Invite {
             let is_kept = |earlier: &Invitation| {
                 !self.again && earlier.token.check_expiry(SystemTime::now()).is_ok()
             };
-            if let Some(earlier) = earlier_invitation(&path, &member)?.filter(is_kept) {
+            if stream.is_none()
+                && let Some(earlier) = earlier_invitation(&path, &member)?.filter(is_kept)
+            {
                 if earlier.codebooks == codebooks {
                     println!(
                         "{} is kept because it has not expired; --again writes a new one",
@@ -125,8 +141,13 @@ impl Invite {
                 token: EnrolmentToken::parse(&token)?,
                 codebooks,
             };
-            tributary_files::save(&path, invitation.to_text(command).as_bytes(), true)?;
-            println!("{}", path.display());
+            let text = invitation.to_text(command);
+            if let Some(stream) = &mut stream {
+                stream.write_all(text.as_bytes()).context("writing the invitation")?;
+            } else {
+                tributary_files::save(&path, text.as_bytes(), true)?;
+                println!("{}", path.display());
+            }
             written_count += 1;
         }
         if written_count > 0 {

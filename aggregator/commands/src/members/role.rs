@@ -15,6 +15,7 @@ use tributary_control_plane::membership;
 use tributary_control_plane::unix_now;
 use tributary_messages::say;
 use tributary_process::shell::quoted;
+use tributary_process::streams;
 use tributary_store::access::accounts::Account;
 use tributary_transport::roster::RosterFingerprint;
 use tributary_transport::{Invitation, Member, PersonName, Role};
@@ -243,10 +244,11 @@ impl Connect {
                 client::connect_by_portal(&self.identity, &portal, authorities, aggregator).await?;
             }
             (None, Some(file), Some(aggregator)) => {
-                client::connect(&self.identity, aggregator, &client::read_token(&file)?).await?;
+                client::connect(&self.identity, aggregator, &streams::read_input(&file, "token")?)
+                    .await?;
             }
             (None, Some(file), None) => {
-                let text = client::read_token(&file)?;
+                let text = streams::read_input(&file, "token")?;
                 client::connect(&self.identity, Invitation::parse(&text)?.aggregator, &text)
                     .await?;
             }

@@ -13,6 +13,7 @@ use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::release_list::{CURRENT, Change, Release};
+use tributary_process::streams::Destination;
 use tributary_value::terminal::align_columns;
 
 use crate::client::Client;
@@ -55,7 +56,8 @@ pub enum Model {
         /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more). With --merged, it may also be the path of
         /// a results folder or of a model file.
         job: String,
-        /// The output file or, with --merged, an empty or new folder [default with --merged: merged].
+        /// The output file or, with --merged, an empty or new folder [default with --merged: merged]. `-` writes the
+        /// files to standard output as a tar archive.
         #[arg(
             long,
             default_value = "model.safetensors",
@@ -74,7 +76,7 @@ pub enum Model {
     Release {
         /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
-        /// The output folder, which must be empty or not exist yet.
+        /// The output folder, which must be empty or not exist yet. `-` writes the files to standard output as a tar archive.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
@@ -99,10 +101,14 @@ impl Model {
             Self::Promote { model } => promote(target, model).await,
             Self::Recall { model, reason } => recall(target, model, reason).await,
             Self::Export { job, out, merged: true, base } => {
-                export_merged(target, &job, base, &out).await
+                export_merged(target, &job, base, Destination::open(&out, None)?).await
             }
-            Self::Export { job, out, .. } => export(target, &job, &out).await,
-            Self::Release { job, out } => release(target, &job, &out).await,
+            Self::Export { job, out, .. } => {
+                export(target, &job, Destination::open(&out, Some(MODEL))?).await
+            }
+            Self::Release { job, out } => {
+                release(target, &job, Destination::open(&out, None)?).await
+            }
             Self::Waive { job, reason } => {
                 target.open().await?.waive(&job, &reason).await?;
                 println!(
@@ -210,22 +216,24 @@ async fn report_state(client: &mut Client, job: &str, file: Option<&Path>) -> an
     Ok(())
 }
 
-async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
+async fn export(target: &TargetArgs, job: &str, destination: Destination) -> anyhow::Result<()> {
+    let out = destination.path();
     // Check the output path first, so that the audit log records no export that cannot be saved.
     check_output_path(out)?;
     let mut client = target.open().await?;
     warn(&client.fetch_model(job).await?.save_model(out).await?);
     report_state(&mut client, job, Some(out)).await?;
-    println!("{}: the certified model of {job}", out.display());
-    Ok(())
+    println!("{destination}: the certified model of {job}");
+    Ok(destination.finish()?)
 }
 
 async fn export_merged(
     target: &TargetArgs,
     job: &str,
     base: Option<PathBuf>,
-    out: &Path,
+    destination: Destination,
 ) -> anyhow::Result<()> {
+    let out = destination.path();
     merged::check_output_folder(out)?;
     let local = [Path::new(job).join(MODEL), job.into()].into_iter().find(|path| path.is_file());
     let download = tempfile::tempdir().context("cannot create a temporary folder")?;
@@ -245,8 +253,8 @@ async fn export_merged(
     let model = TunedModel::open(&file)?;
     let base = base.map_or_else(|| find_base(&model), Ok)?;
     warn(&bundle::export(&file, Form::Merged { base: &base }, out)?);
-    println!("{}: the model of {job}, merged into {}", out.display(), model.base()?.name);
-    Ok(())
+    println!("{destination}: the model of {job}, merged into {}", model.base()?.name);
+    Ok(destination.finish()?)
 }
 
 fn warn(warnings: &[String]) {
@@ -279,14 +287,15 @@ fn check_output_path(file: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn release(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
+async fn release(target: &TargetArgs, job: &str, destination: Destination) -> anyhow::Result<()> {
+    let out = destination.path();
     // Check the output folder first, so that the audit log records no export that cannot be saved.
     check_empty_folder(out)?;
     let mut client = target.open().await?;
     client.fetch_signed_release(job).await?.save_signed_release(out).await?;
     report_state(&mut client, job, None).await?;
-    println!("{}: the signed release of {job}; `tributary model verify` checks it", out.display());
-    Ok(())
+    println!("{destination}: the signed release of {job}; `tributary model verify` checks it");
+    Ok(destination.finish()?)
 }
 
 #[cfg(test)]

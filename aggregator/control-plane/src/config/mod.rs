@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tributary_coordinator::{Capacity, Timeouts};
 use tributary_daemon::notifications::{FollowConfig, Mailer, MailerConfig, Sender, Target};
 use tributary_daemon::settings::{self, ConfigError};
+use tributary_transport::client::address;
 use tributary_transport::{AgencyName, ForeignName};
 
 use crate::config::lifetime::Lifetime;
@@ -37,9 +38,15 @@ pub const FILE: &str = "aggregator.toml";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The address on which the service listens for nodes.
+    /// The address on which the service listens for nodes. `[::]:PORT` accepts IPv4 and IPv6, and `0.0.0.0:PORT` only IPv4.
     pub listen: SocketAddr,
-    /// DNS names and IP addresses at which nodes reach the service. They are listed in the service's TLS certificate.
+    /// The public address, `https://HOST:PORT`, which invitations and the portal name. Set it if a load balancer or a
+    /// container engine forwards another port to `listen`. Default: the first entry of `hosts`, with the port of `listen`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
+    /// DNS names and IP addresses at which nodes reach the service. The service's TLS certificate lists them, and the host
+    /// of `address`.
+    #[serde(default)]
     pub hosts: Vec<String>,
     /// Log lines as JSON.
     #[serde(default)]
@@ -204,10 +211,16 @@ impl Config {
     /// # Errors
     /// With a description of the first invalid setting.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let config: Self = tributary_settings::parse(text).map_err(|e| e.to_string())?;
+        let mut config: Self = tributary_settings::parse(text).map_err(|e| e.to_string())?;
+        let public_hosts = config.address.as_deref().map(address::list_hosts).transpose();
+        for host in public_hosts.map_err(|e| format!("address: {e}"))?.into_iter().flatten() {
+            if !config.hosts.contains(&host) {
+                config.hosts.push(host);
+            }
+        }
         if config.hosts.is_empty() {
             return Err(
-                "hosts: needs at least one host name or address that nodes connect to".into()
+                "hosts: needs at least one host name or address that nodes connect to, unless `address` is set".into()
             );
         }
         config.store.check()?;
@@ -258,7 +271,7 @@ impl Config {
 
     /// Returns the URL at which nodes and command-line users reach the service.
     pub fn address(&self) -> String {
-        https_url(&self.hosts, self.listen.port())
+        self.address.clone().unwrap_or_else(|| https_url(&self.hosts, self.listen.port()))
     }
 }
 
@@ -287,6 +300,19 @@ impl TimeoutConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_public_address_is_named_in_invitations_and_its_host_in_the_certificate() {
+        let parse = |settings: &str| Config::parse(&format!("listen = '[::]:7443'\n{settings}"));
+        let config = parse("address = 'https://[2001:db8::1]:443'").unwrap();
+        assert_eq!(config.address(), "https://[2001:db8::1]:443");
+        assert_eq!(config.hosts, ["2001:db8::1"]);
+        let config = parse("address = 'https://b.example:443'\nhosts = ['a.example']").unwrap();
+        assert_eq!(config.hosts, ["a.example", "b.example"]);
+        assert_eq!(Config::parse(&toml::to_string(&config).unwrap()), Ok(config));
+        assert!(parse("address = 'b.example'").unwrap_err().starts_with("address: "));
+        assert!(parse("").unwrap_err().starts_with("hosts: "));
+    }
 
     #[test]
     fn sample_config_parses_and_errors_name_the_invalid_setting() {

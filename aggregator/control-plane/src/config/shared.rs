@@ -13,9 +13,10 @@ use tributary_model_files::provenance::sha256;
 use super::Config;
 
 /// Keys and sections that may differ between machines. Every key that ends in `_file` may differ too.
-const PER_MACHINE: [&str; 22] = [
+const PER_MACHINE: [&str; 23] = [
     "mail.ca",
     "listen",
+    "address",
     "hosts",
     "log_json",
     "metrics",

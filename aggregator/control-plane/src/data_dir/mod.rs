@@ -1,6 +1,7 @@
 //! The aggregator's data directory: CA, signing identity, state database, configuration.
 
 pub mod backup;
+pub mod codebooks;
 pub mod running;
 
 use std::path::{Path, PathBuf};
@@ -15,9 +16,6 @@ use tributary_secagg::Identity;
 use tributary_store::{CopySummary, Destination, Objects, Store};
 
 use crate::config::{Config, PortalConfig, StoreConfig};
-
-/// The name of the file with the codebooks that invitations carry.
-pub const CODEBOOKS_FILE: &str = "codebooks.toml";
 
 /// The path of a data directory, with accessors for its contents.
 #[derive(Debug, Clone)]

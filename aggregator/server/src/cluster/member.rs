@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::identity::trust::Trust;
+use tributary_daemon::machine;
 use tributary_secagg::Identity;
 use tributary_store::{Process, Store};
 use tributary_transport::{Federation, Relay};
@@ -44,8 +45,12 @@ impl Member {
         if let Some(settings) = &config.cluster {
             let address =
                 settings.listen.map_or(settings.address.clone(), |address| address.to_string());
-            listener = Some(TcpListener::bind(&address).await.map_err(|error| {
-                let advice = tributary_daemon::machine::listen_advice(&error);
+            let bound = match settings.listen {
+                Some(listen) => machine::bind(listen),
+                None => TcpListener::bind(&address).await,
+            };
+            listener = Some(bound.map_err(|error| {
+                let advice = machine::listen_advice(&error);
                 anyhow::anyhow!(
                     "[cluster]: listening on {address} for other processes: {error}; {advice}"
                 )
@@ -101,7 +106,7 @@ impl Member {
 /// Binds `address`, retrying until that succeeds.
 async fn listen_again(address: SocketAddr) -> TcpListener {
     loop {
-        match TcpListener::bind(address).await {
+        match machine::bind(address) {
             Ok(listener) => {
                 tracing::info!(listen = %address, "this process accepts connections again");
                 return listener;

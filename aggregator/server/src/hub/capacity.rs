@@ -20,8 +20,16 @@ impl Limits {
     /// Creates the limits from the `[capacity]` settings. The defaults are 16 concurrent training jobs and three
     /// quarters of the machine's memory.
     pub fn new(jobs: Option<NonZeroUsize>, memory_mib: Option<NonZeroU64>) -> Self {
-        let default_memory =
-            || crate::machine_memory::machine_memory().map_or(u64::MAX, |bytes| bytes / 4 * 3);
+        let default_memory = || {
+            let Some(bytes) = tributary_process::machine_memory() else {
+                tracing::warn!(
+                    "the machine's memory is unknown, so jobs are admitted whatever their size: set `capacity.memory_mib`, \
+                     or let the service read /proc/meminfo (`ProcSubset=pid` of systemd hides it)"
+                );
+                return u64::MAX;
+            };
+            bytes / 4 * 3
+        };
         Self {
             jobs: jobs.map_or(16, NonZeroUsize::get),
             memory: memory_mib.map_or_else(default_memory, |mib| mib.get().saturating_mul(1 << 20)),

@@ -3,12 +3,15 @@
 
 mod replies;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 use tributary_control_plane::audit::{Actor, AuditEvent};
+use tributary_control_plane::data_dir::DataDir;
+use tributary_control_plane::data_dir::codebooks::Codebooks;
 use tributary_control_plane::identity::roster;
 use tributary_control_plane::identity::sign_in::codes;
 use tributary_control_plane::identity::trust::Trust;
@@ -42,6 +45,7 @@ const FOREIGN_ISSUER: &str = "foreign";
 /// Issues client certificates in exchange for enrolment tokens or existing certificates.
 #[derive(Clone)]
 pub struct MembershipService {
+    pub(crate) dir: DataDir,
     pub(crate) store: Store,
     pub(crate) trust: Arc<Trust>,
     pub(crate) identity: Arc<Identity>,
@@ -62,6 +66,21 @@ impl Enrolment for MembershipService {
 }
 
 impl MembershipService {
+    /// Returns the codebooks for a member whose token has been accepted. The token is then used up, so a damaged file must
+    /// not fail the enrolment.
+    fn find_codebooks(&self, member: &Member) -> BTreeMap<String, String> {
+        if member.agency().is_none() {
+            return BTreeMap::new();
+        }
+        let published = Codebooks::load(self.dir.path()).and_then(|found| found.to_published());
+        published.unwrap_or_else(|error| {
+            tracing::error!(
+                "{member} has enrolled without the codebooks, so send it their files: {error:#}"
+            );
+            BTreeMap::new()
+        })
+    }
+
     async fn enrol_member(
         &self,
         request: Request<EnrolRequest>,
@@ -91,6 +110,7 @@ impl MembershipService {
                 ca_pem: authorities.trusted_pem(),
                 aggregator_signing_key: self.identity.verifying_key().0,
                 member: member.clone(),
+                codebooks: self.find_codebooks(member),
             };
             Response::new(reply.into())
         };

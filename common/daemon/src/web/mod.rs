@@ -106,7 +106,8 @@ pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> In
                 continue;
             }
         };
-        let Some(slot) = addresses.try_acquire(&remote.ip(), connection_limit(remote.ip())) else {
+        let Some(slot) = addresses.try_acquire_for(remote.ip(), connection_limit(remote.ip()))
+        else {
             continue;
         };
         let (acceptor, pages) = (acceptor.clone(), pages.clone());

@@ -51,7 +51,7 @@ glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_th
 {{- define "tributary.settings" -}}
 policy = "/etc/tributary/settings/policy.toml"
 {{- if .Values.metrics.enabled }}
-metrics = "0.0.0.0:9444"
+metrics = "[::]:9444"
 {{- end }}
 {{ .Values.settings }}
 {{- if .Values.certificateSecret }}

@@ -75,16 +75,26 @@ tributary/serves: "true"
 {{- end }}
 {{- end }}
 
+{{/* The address that invitations name. An IPv6 address needs brackets before the port. */}}
+{{- define "tributary.address" -}}
+{{- if .Values.address }}{{ .Values.address }}
+{{- else }}
+{{- $host := first .Values.hosts }}
+{{- printf "https://%s:%d" (ternary (printf "[%s]" $host) $host (contains ":" $host)) (int .Values.service.port) }}
+{{- end }}
+{{- end }}
+
 {{/* aggregator.toml. Keys without a section have to come before the sections of `settings`. */}}
 {{- define "tributary.settings" -}}
-listen = "0.0.0.0:7443"
-metrics = "0.0.0.0:9443"
+listen = "[::]:7443"
+metrics = "[::]:9443"
+address = {{ include "tributary.address" . | toJson }}
 hosts = {{ toJson .Values.hosts }}
 {{ .Values.settings }}
 {{- with .Values.portal }}
 {{- if .secret }}
 [portal]
-listen = "0.0.0.0:8443"
+listen = "[::]:8443"
 certificate = "/etc/tributary/portal/tls.crt"
 key = "/etc/tributary/portal/tls.key"
 public_catalogue = {{ .publicCatalogue }}

@@ -54,7 +54,7 @@ spec:
             - /etc/tributary/settings/aggregator.toml
             {{- if include "tributary.isCluster" . }}
             - --cluster-address=$(POD_NAME).{{ .Release.Name }}-metrics.{{ .Release.Namespace }}.svc:7444
-            - --cluster-listen=0.0.0.0:7444
+            - --cluster-listen=[::]:7444
             {{- end }}
             {{- if .IsReplica }}
             - --keys=/etc/tributary/keys/keys.json

@@ -61,6 +61,14 @@ pub fn check(endpoint: &str) -> Result<(), TransportError> {
     parse(endpoint).map(drop)
 }
 
+/// Returns the host of each address in an endpoint: a DNS name, or an IP address without brackets.
+///
+/// # Errors
+/// [`TransportError::Endpoint`].
+pub fn list_hosts(endpoint: &str) -> Result<Vec<String>, TransportError> {
+    Ok(parse(endpoint)?.into_iter().map(|address| address.host).collect())
+}
+
 /// Parses an endpoint into one or more addresses, in order.
 pub(crate) fn parse(endpoint: &str) -> Result<Vec<Address>, TransportError> {
     let invalid =

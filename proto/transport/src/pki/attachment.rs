@@ -9,9 +9,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tributary_wire::DatasetName;
-
-/// Maximum number of codebooks in an invitation.
-pub const MAX_CODEBOOKS: usize = 32;
+use tributary_wire::limits::MAX_CODEBOOKS;
 
 /// The start of the line that names a codebook's dataset and checksum.
 const HEADING: &str = "#codebook ";

@@ -104,7 +104,8 @@ impl Acceptor {
             let Some((stream, remote, permit)) = accepted else { continue };
             // One address must not occupy every handshake slot with idle connections.
             let limit = self.options.max_handshakes_per_address;
-            let Some(address_slot) = self.slots_by_address.try_acquire(&remote.ip(), limit) else {
+            let Some(address_slot) = self.slots_by_address.try_acquire_for(remote.ip(), limit)
+            else {
                 self.log_refusal(
                     remote,
                     &format!("too many concurrent handshakes from this address (limit: {limit})"),
@@ -115,7 +116,8 @@ impl Acceptor {
             tokio::spawn(async move {
                 match acceptor.handshake(stream, remote).await {
                     // Sending fails only while the server is stopping.
-                    Ok(peer) => drop(acceptor.sender.send(Ok(peer)).await),
+                    Ok(Some(peer)) => drop(acceptor.sender.send(Ok(peer)).await),
+                    Ok(None) => {}
                     Err(problem) => acceptor.log_refusal(remote, &problem),
                 }
                 drop((permit, address_slot));
@@ -140,7 +142,11 @@ impl Acceptor {
     ) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
         let permit = self.handshake_permits.clone().acquire_owned().await.ok()?;
         match listener.accept().await {
-            Ok((stream, remote)) => Some((stream, remote, permit)),
+            Ok((stream, mut remote)) => {
+                // A dual-stack listener sees 192.0.2.1 as ::ffff:192.0.2.1.
+                remote.set_ip(remote.ip().to_canonical());
+                Some((stream, remote, permit))
+            }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -149,17 +155,28 @@ impl Acceptor {
         }
     }
 
-    /// Performs the TLS handshake, identifies the peer and applies the connection limits.
-    async fn handshake(&self, stream: TcpStream, remote: SocketAddr) -> Result<PeerStream, String> {
+    /// Performs the TLS handshake, identifies the peer and applies the connection limits. Returns `None` if the peer leaves
+    /// without sending a byte, as the health check of a load balancer does.
+    async fn handshake(
+        &self,
+        stream: TcpStream,
+        remote: SocketAddr,
+    ) -> Result<Option<PeerStream>, String> {
+        let deadline = tokio::time::Instant::now() + self.options.handshake_timeout;
+        let too_late = |_| format!("no handshake within {:?}", self.options.handshake_timeout);
+        let first_byte = tokio::time::timeout_at(deadline, stream.peek(&mut [0])).await;
+        if !matches!(first_byte.map_err(too_late)?, Ok(1)) {
+            return Ok(None);
+        }
         socket::configure_tcp(&stream).map_err(|e| e.to_string())?;
         let settings = self.tls.watch();
         let current = settings.borrow().clone();
         let acceptor = TlsAcceptor::from(current.config.clone());
         let silence = self.options.keep_alive_interval + self.options.keep_alive_timeout;
         let stream = MonitoredStream::new(stream, PeerSilence::new(silence));
-        let mut tls = tokio::time::timeout(self.options.handshake_timeout, acceptor.accept(stream))
+        let mut tls = tokio::time::timeout_at(deadline, acceptor.accept(stream))
             .await
-            .map_err(|_| format!("no handshake within {:?}", self.options.handshake_timeout))?
+            .map_err(too_late)?
             .map_err(|e| e.to_string())?;
         let (_, session) = tls.get_ref();
         let key_exchange = session
@@ -202,13 +219,13 @@ impl Acceptor {
         let presented = PresentedIdentity { info: info.clone(), chain, settings };
         let close_signal_future =
             Box::pin(wait_for_close_reason(presented, self.options.clone(), self.stop.clone()));
-        Ok(PeerStream {
+        Ok(Some(PeerStream {
             tls,
             info,
             close_signal: close_signal_future,
             ended: None,
             _permits: (connection_permit, slot),
-        })
+        }))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Per-key concurrency limits, such as connections per member or handshakes per address.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The number of slots in use for each key.
@@ -40,6 +41,18 @@ impl<K: Ord + Clone> ConnectionSlots<K> {
     }
 }
 
+impl ConnectionSlots<IpAddr> {
+    /// Acquires a slot for a peer's address. All IPv6 addresses of one /64 network share their slots, because a single
+    /// machine can usually use any of them.
+    pub fn try_acquire_for(&self, peer: IpAddr, limit: usize) -> Option<ConnectionSlot<IpAddr>> {
+        let key = match peer.to_canonical() {
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+            address @ IpAddr::V4(_) => address,
+        };
+        self.try_acquire(&key, limit)
+    }
+}
+
 impl<K: Ord> Drop for ConnectionSlot<K> {
     fn drop(&mut self) {
         let mut slots_in_use = self.slots.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -55,6 +68,15 @@ impl<K: Ord> Drop for ConnectionSlot<K> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_ipv6_network_counts_as_one_peer_and_ipv4_addresses_stay_apart() {
+        let slots = ConnectionSlots::default();
+        let acquire = |address: &str| slots.try_acquire_for(address.parse().unwrap(), 1);
+        let held = ["2001:db8::1", "2001:db8:0:1::1", "::ffff:192.0.2.1", "::ffff:192.0.2.2"];
+        let _held = held.map(|address| acquire(address).unwrap());
+        assert!(acquire("2001:db8::2").is_none() && acquire("192.0.2.1").is_none());
+    }
 
     #[test]
     fn slots_are_limited_per_key_and_released_on_drop() {

@@ -275,6 +275,7 @@ impl EnrolmentService for TestEnrolmentService {
             ca_pem: self.ca.certificate_pem().to_owned(),
             aggregator_signing_key: [8; 32],
             member: token.member().clone(),
+            codebooks: Default::default(),
         });
         if let Some(tamper) = self.tamper.lock().unwrap().as_ref() {
             tamper(&self.ca, &csr.unwrap_or_default(), &mut reply);

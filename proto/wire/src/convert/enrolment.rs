@@ -1,14 +1,16 @@
 //! Protobuf conversions of the enrolment messages.
 
+use std::collections::BTreeMap;
+
 use zeroize::Zeroizing;
 
 use crate::enrolment::{Enrol, Enrolled};
 use crate::error::WireError;
 use crate::fields::{array, bounded, bytes, pem};
-use crate::limits::{MAX_CSR_BYTES, MAX_TOKEN_CHARS};
+use crate::limits::{MAX_CODEBOOKS, MAX_CSR_BYTES, MAX_TOKEN_CHARS};
 use crate::members::Member;
 use crate::text::Text;
-use crate::v1;
+use crate::{DatasetName, v1};
 
 impl TryFrom<v1::EnrolRequest> for Enrol {
     type Error = WireError;
@@ -61,6 +63,7 @@ impl TryFrom<v1::EnrolReply> for Enrolled {
                 &m.aggregator_signing_key,
             )?,
             member: Member::parse("enrolled.member", m.member)?,
+            codebooks: parse_codebooks(m.codebooks)?,
         })
     }
 }
@@ -72,6 +75,22 @@ impl From<Enrolled> for v1::EnrolReply {
             ca_pem: m.ca_pem,
             aggregator_signing_key: m.aggregator_signing_key.to_vec(),
             member: m.member.to_string(),
+            codebooks: Vec::from_iter(
+                m.codebooks
+                    .into_iter()
+                    .map(|(dataset, text)| v1::DatasetCodebook { dataset, text }),
+            ),
         }
     }
+}
+
+/// Validates the number of codebooks and their datasets' names, which a node uses as file names.
+fn parse_codebooks(
+    listed: Vec<v1::DatasetCodebook>,
+) -> Result<BTreeMap<String, String>, WireError> {
+    let (field, found) = ("enrolled.codebooks", listed.len());
+    let parse = |codebook: v1::DatasetCodebook| {
+        Ok((DatasetName::parse(field, codebook.dataset)?.to_string(), codebook.text))
+    };
+    bounded(field, listed, found, 0, MAX_CODEBOOKS)?.into_iter().map(parse).collect()
 }

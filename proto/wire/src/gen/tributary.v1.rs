@@ -20,7 +20,7 @@ pub struct EnrolRequest {
     #[prost(string, tag = "5")]
     pub software_version: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EnrolReply {
     /// The certificate chain, leaf first, PEM. Empty if no certificate was requested.
     #[prost(string, tag = "1")]
@@ -34,6 +34,18 @@ pub struct EnrolReply {
     /// The enrolled member: an agency's name, or a user's role and name as in `researcher/ada`.
     #[prost(string, tag = "4")]
     pub member: ::prost::alloc::string::String,
+    /// The published codebooks, for an agency. Empty for a user.
+    #[prost(message, repeated, tag = "5")]
+    pub codebooks: ::prost::alloc::vec::Vec<DatasetCodebook>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DatasetCodebook {
+    /// The dataset that the codebook describes.
+    #[prost(string, tag = "1")]
+    pub dataset: ::prost::alloc::string::String,
+    /// The codebook, TOML.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewRequest {

@@ -314,6 +314,7 @@ pub fn accepting_policy_for(job: &Job) -> Policy {
         ),
         machine: tributary_training::trainers::Machine::default(),
         prepared_limit_mib: None,
+        machine_memory_mib: None,
         graphs: spec.model.family().custom_network().map(|network| vec![network.hash()]),
         max_epsilon_per_job: f64::MAX,
         max_delta: spec.privacy.delta,

@@ -50,7 +50,9 @@ impl Engine {
     ) -> Result<(), Refusal> {
         self.check_slots_beside(job, counts)?;
         if job.spec().is_query() {
-            return Ok(());
+            // A query cannot make a held job lend its memory.
+            return self
+                .check_machine_memory(job, |other| other.occupies_slot() || other.is_loaded());
         }
         let total_mib = |counts: fn(&ActiveJob) -> bool, mib: &dyn Fn(&Job) -> u64| {
             let others = self.jobs.training.iter().filter(|other| other.job.hash() != job.hash());
@@ -73,7 +75,32 @@ impl Engine {
                 return Err(Refusal::new(RefusalCode::Busy, text));
             }
         }
-        Ok(())
+        self.check_machine_memory(job, counts)
+    }
+
+    /// Refuses a job as `Busy` if it does not fit into the machine's memory beside the others. The policy limits training
+    /// jobs and the query separately, but they share one machine.
+    fn check_machine_memory(
+        &self,
+        job: &Job,
+        counts: fn(&ActiveJob) -> bool,
+    ) -> Result<(), Refusal> {
+        let policy = &self.setup.policy;
+        let training =
+            self.jobs.training.iter().filter(|other| counts(other)).map(|other| &*other.job);
+        let query =
+            self.jobs.query.iter().filter(|_| !job.spec().is_query()).map(|other| &*other.job);
+        let mut others =
+            training.chain(query).filter(|other| other.hash() != job.hash()).peekable();
+        let Some(limit) = policy.machine_memory_mib.filter(|_| others.peek().is_some()) else {
+            return Ok(());
+        };
+        let needs = others.chain([job]).map(|job| self.setup.memory_mib(job, self.place(job)));
+        if needs.fold(policy.extra_thread_bytes() >> 20, u64::saturating_add) <= limit {
+            return Ok(());
+        }
+        let text = "this job does not fit into the node's memory beside the jobs in progress";
+        Err(Refusal::new(RefusalCode::Busy, text))
     }
 
     /// Replaces a refusal by `Busy` if the cause may be that another training job has reserved part of the privacy

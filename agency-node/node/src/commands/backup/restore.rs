@@ -48,7 +48,7 @@ pub struct LaterCharges {
     #[command(flatten)]
     pub(super) bucket: BucketArgs,
     /// The newest export of the budget ledger (`tributary node budget export`), which you keep outside this machine.
-    /// Ledger entries that are in the export but not in the backup are restored too.
+    /// Ledger entries that are in the export but not in the backup are restored too. `-` reads standard input.
     #[arg(long, value_name = "BOOK.jsonl", conflicts_with = "write_off")]
     pub(super) book: Option<PathBuf>,
     /// Treat every privacy budget as fully spent. Use this if you have no copy, and no export of the budget ledger that was made

@@ -50,7 +50,7 @@ pub enum Budget {
     Absorb {
         #[command(flatten)]
         dir: DataDirArg,
-        /// The other ledger, as `budget export` prints it.
+        /// The other ledger, as `budget export` prints it; `-` reads standard input.
         #[arg(value_name = "BOOK.jsonl")]
         file: PathBuf,
         /// The public key, in hex, that verifies the other ledger's signatures. Needed if that ledger is from an

@@ -14,7 +14,7 @@ use super::{card, fit, format_detection};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::clock::timestamp;
 use crate::commands::budget;
-use crate::commands::policy::document::PolicyFile;
+use crate::commands::policy::file::PolicyFile;
 use crate::commands::support::context::{self, find_dataset};
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Records, column_positions};
@@ -108,6 +108,10 @@ pub(crate) async fn change(
         }
         members.push(member);
     }
+    policy
+        .iter()
+        .try_for_each(PolicyFile::check_writable)
+        .context("the privacy unit was not changed")?;
 
     let _ledger_lock = lock_ledger(dir.path(), "dataset unit").await?;
     ensure!(

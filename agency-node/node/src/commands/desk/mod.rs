@@ -172,7 +172,7 @@ impl DeskServer {
     /// Fails if the port is in use, or a file that the settings name cannot be used.
     pub async fn bind_service(dir: DataDir, config: &DeskConfig) -> anyhow::Result<Self> {
         let (service, tls) = Service::new(&dir, config)?;
-        let listener = TcpListener::bind(config.listen).await.with_context(|| {
+        let listener = tributary_daemon::machine::bind(config.listen).with_context(|| {
             format!("cannot listen on desk.listen {}: is another program using it?", config.listen)
         })?;
         let authentication = Authentication::SignIn(Box::new(service));

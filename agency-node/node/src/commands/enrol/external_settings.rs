@@ -10,6 +10,7 @@ use tributary_secagg::Identity;
 
 use crate::config::{Config, ENROLMENT_KEYS};
 use crate::data_dir::DataDir;
+use crate::state::ledger_copy::{LedgerCopyConfig, SECTION};
 
 /// The settings file that `enrol --settings` names.
 pub(crate) struct ExternalSettings {
@@ -38,23 +39,34 @@ impl ExternalSettings {
         Ok(self.merge([aggregator, "", &placeholder_key])?.1)
     }
 
-    /// Writes `node.toml`, unless the settings are invalid. `key` is the aggregator's public signing key.
+    /// Writes `node.toml` with these values of the [`ENROLMENT_KEYS`], unless the settings are invalid. `ledger_copy`
+    /// applies if the settings name no copy.
     pub(crate) fn save(
         &self,
         dir: &DataDir,
-        aggregator: &str,
-        agency: &str,
-        key: &str,
+        values: [&str; 3],
+        ledger_copy: Option<LedgerCopyConfig>,
     ) -> anyhow::Result<()> {
-        let (text, config) = self.merge([aggregator, agency, key])?;
+        let (mut text, config) = self.merge(values)?;
+        if let Some(kept) = ledger_copy.filter(|_| config.ledger_copy.is_none()) {
+            text = tributary_settings::edit::set(
+                &text,
+                &[SECTION],
+                Some(toml::Value::try_from(&kept)?),
+            )?;
+            println!(
+                "the copy of the budget ledger in {} is kept; `tributary node budget copy --off` stops it",
+                kept.location
+            );
+        }
         Ok(tributary_files::save(&dir.config_file(), text.as_bytes(), config.has_proxy_password())?)
     }
 
     /// Rewrites `node.toml` in the data directory of an enrolled node, keeping the agency's name and the aggregator's
-    /// signing key.
+    /// signing key. The ledger's copy is kept too, because a restore would trust a copy that had merely stopped.
     pub(crate) fn replace(&self, dir: &DataDir, aggregator: &str) -> anyhow::Result<()> {
-        let Config { agency, aggregator_key, .. } = dir.config()?;
-        self.save(dir, aggregator, &agency, &aggregator_key)?;
+        let Config { agency, aggregator_key, ledger_copy, .. } = dir.config()?;
+        self.save(dir, [aggregator, &agency, &aggregator_key], ledger_copy)?;
         println!(
             "already enrolled as {agency}; the settings were replaced with those in {}",
             self.path.display()

@@ -3,6 +3,7 @@
 pub(crate) mod external_settings;
 pub(super) mod pending;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
@@ -10,15 +11,16 @@ use clap::Args;
 use tributary_daemon::data_dir::restore_marker::is_database_lost;
 use tributary_ledger::Entry;
 use tributary_messages::warning;
+use tributary_process::streams::read_input;
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_transport::{
-    CertificateRequest, ClientOptions, Enrolment, EnrolmentToken, Invitation, Member,
-    OwnCertificate, Proxy, enrol_with_own_certificate, enrol_with_request,
+    CertificateRequest, ClientOptions, Enrolment, EnrolmentToken, Invitation, InvitationError,
+    Member, OwnCertificate, Proxy, enrol_with_own_certificate, enrol_with_request,
 };
 
+use crate::commands::dataset::card::codebook;
 use crate::commands::enrol::external_settings::ExternalSettings;
 use crate::commands::support::context;
-use crate::commands::support::io::read_secret;
 use crate::config::{Config, OwnTls};
 use crate::data_dir::DataDir;
 use crate::state::audit::{self, Event};
@@ -89,20 +91,20 @@ impl Enrol {
                 .map(|own_tls| (in_data_dir(own_tls.certificate), in_data_dir(own_tls.key)));
             (self.own_certificate, self.own_key) = own_tls.unzip();
         }
-        let text = read_secret(&self.token_file, "token")?;
+        let text = read_input(&self.token_file, "token")?;
         let token = Invitation::extract_token(&text)?;
+        let invited = match Invitation::parse(&text) {
+            Ok(invitation) => Some(invitation.codebooks),
+            Err(error @ InvitationError::Codebook) => {
+                warning!("enrolment", "{error}").emit();
+                None
+            }
+            // The text is a bare token.
+            Err(_) => None,
+        };
         let path = self.data_dir.clone();
-        self.enrol(&token, settings).await?;
+        self.enrol(&token, invited, settings).await?;
         let dir = DataDir::open(&path)?;
-        match Invitation::parse(&text) {
-            Ok(invitation) => {
-                super::dataset::card::codebook::save_received(&dir, &invitation.codebooks)?
-            }
-            Err(error @ tributary_transport::InvitationError::Codebook) => {
-                warning!("enrolment", "{error}").emit()
-            }
-            Err(_) => {}
-        }
         let config = dir.config()?;
         println!(
             "compare these fingerprints with the central team, over a separate channel such as a phone call:"
@@ -123,10 +125,11 @@ impl Enrol {
     }
 
     /// Creates the keys and the node's data directory. After an interruption, the call can be repeated with the same
-    /// token.
+    /// token. The node keeps the codebooks of its invitation, `invited`, or without one those that the aggregator sends.
     pub(super) async fn enrol(
         self,
         token: &EnrolmentToken,
+        invited: Option<BTreeMap<String, String>>,
         settings: Option<ExternalSettings>,
     ) -> anyhow::Result<()> {
         tributary_transport::install_provider();
@@ -167,9 +170,14 @@ impl Enrol {
         };
         context::record_event(&storage, &event).await?;
         storage.close().await;
+        codebook::save_received(&dir, &invited.unwrap_or(enrolment.codebooks))?;
         // Write the configuration last, because its presence marks the directory as enrolled.
         if let Some(settings) = &settings {
-            settings.save(&dir, &config.aggregator, &config.agency, &config.aggregator_key)?;
+            settings.save(
+                &dir,
+                [&config.aggregator, &config.agency, &config.aggregator_key],
+                None,
+            )?;
         } else {
             let text = toml::to_string(&config)?;
             tributary_files::save(

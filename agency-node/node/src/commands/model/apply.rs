@@ -14,6 +14,7 @@ use tributary_inference::{adapt, generate, prediction};
 use tributary_messages::{note, warning};
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
+use tributary_process::streams::Destination;
 
 use super::access;
 use super::chosen::{ChosenModel, ModelArgument};
@@ -171,8 +172,9 @@ pub(super) async fn export_merged(
     dir: &DataDir,
     storage: &Storage,
     (argument, wait): (&ModelArgument, Wait),
-    out: &Path,
+    destination: &Destination,
 ) -> anyhow::Result<()> {
+    let out = destination.path();
     merged::check_output_folder(out)?;
     let model = ChosenModel::find(dir, storage, argument, wait).await?;
     let base = TunedModel::open(model.file())?.base()?.name.clone();
@@ -184,7 +186,7 @@ pub(super) async fn export_merged(
     // The card of an adapted model describes the agency's texts.
     tributary_files::create_folder(out)?;
     warn(&block_in_place(|| bundle::export(model.file(), form, out))?);
-    println!("{}: the model of {}, merged into {base}", out.display(), argument.job);
+    println!("{destination}: the model of {}, merged into {base}", argument.job);
     Ok(())
 }
 

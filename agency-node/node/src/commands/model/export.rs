@@ -18,6 +18,7 @@ use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::provenance::{MODEL, SIGNATURE};
 use tributary_model_files::reading::ReadingRules;
 use tributary_model_files::tensor_file;
+use tributary_process::streams::Destination;
 
 use super::adaptation::ADAPTED;
 use super::chosen::ModelArgument;
@@ -38,7 +39,8 @@ pub struct Export {
     #[command(flatten)]
     job: JobArgument,
     /// A file, for the model with its card and privacy statement beside it. Or a folder, which exists or ends
-    /// in `/`, for the whole signed release.
+    /// in `/`, for the whole signed release. Or `-`, which writes the model and the files beside it to standard output as a
+    /// tar archive.
     #[arg(long, default_value = "model.safetensors", default_value_if("merged", "true", "merged"))]
     out: PathBuf,
     /// Merge a tuned language model into its base, in an empty or new folder [default: merged] that transformers loads
@@ -57,12 +59,18 @@ pub struct Export {
 
 impl Export {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let (dir, out) = (self.dir.open()?, self.out.as_path());
+        let destination = Destination::open(&self.out, (!self.merged).then_some(MODEL))?;
+        self.export_to(&destination).await?;
+        Ok(destination.finish()?)
+    }
+
+    async fn export_to(self, destination: &Destination) -> anyhow::Result<()> {
+        let (dir, out) = (self.dir.open()?, destination.path());
         let storage = dir.storage_unchecked().await?;
         access::check_writable_folder(out)?;
         if self.merged {
             let model = ModelArgument { job: self.job.as_str().to_owned(), recall: self.recall };
-            return apply::export_merged(&dir, &storage, (&model, self.wait), out).await;
+            return apply::export_merged(&dir, &storage, (&model, self.wait), destination).await;
         }
         ensure!(
             !self.job.as_str().ends_with(ADAPTED),
@@ -82,9 +90,9 @@ impl Export {
             return export_signed(&dir, &storage, &held, out).await;
         }
         if held.has_release() && !self.working_state {
-            export_model(&dir, &storage, &held, out).await?;
+            export_model(&dir, &storage, &held, destination).await?;
         } else {
-            export_state(&dir, &storage, &held.hash, out, self.working_state).await?;
+            export_state(&dir, &storage, &held.hash, destination, self.working_state).await?;
         }
         Ok(held.listed.map_or(Ok(()), |release| release.save_beside(out))?)
     }
@@ -130,13 +138,14 @@ fn check_replaceable(folder: &Path, files: &Files) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the released model to the file `out`, with this agency's personalised tensors if the job has any.
+/// Writes the released model to a file, with this agency's personalised tensors if the job has any.
 async fn export_model(
     dir: &DataDir,
     storage: &Storage,
     held: &HeldJob,
-    out: &Path,
+    destination: &Destination,
 ) -> anyhow::Result<()> {
+    let out = destination.path();
     let (release, mut files) = held.open_release(dir)?;
     let personalised = release.personalise(dir, storage, &files).await;
     let personalised = personalised
@@ -153,8 +162,7 @@ async fn export_model(
         warning!("model_export", "{warning}").emit();
     }
     println!(
-        "{}: the model of job {} with its card and privacy statement, from {}",
-        out.display(),
+        "{destination}: the model of job {} with its card and privacy statement, from {}",
         held.identifier,
         held.status()
     );
@@ -162,15 +170,16 @@ async fn export_model(
     warn_of_mapping(storage, &release.job, out).await
 }
 
-/// Writes the state of the job's last round at this node to the file `out`. Once the job has ended, a state that is not
+/// Writes the state of the job's last round at this node to a file. Once the job has ended, a state that is not
 /// its result needs `is_requested`.
 async fn export_state(
     dir: &DataDir,
     storage: &Storage,
     job: &str,
-    out: &Path,
+    destination: &Destination,
     is_requested: bool,
 ) -> anyhow::Result<()> {
+    let out = destination.path();
     let (held, model) = held::load(dir, storage, job).await?;
     if let Some(warning) = &model.warning {
         ensure!(
@@ -188,11 +197,13 @@ async fn export_state(
     write_model(storage, &model.job, &bytes, out).await?;
     write_config(out, &model.job.spec().model, &model.job.spec().data)?;
     warn_of_mapping(storage, &model.job, out).await?;
-    let (out, identifier, rounds) = (out.display(), &held.identifier, model.state.completed);
+    let (identifier, rounds) = (&held.identifier, model.state.completed);
     match &model.warning {
-        Some(warning) => println!("warning: {out} is {warning} (job {identifier})"),
+        Some(warning) => println!("warning: {destination} is {warning} (job {identifier})"),
         None => {
-            println!("{out}: the model of job {identifier} after its {rounds} certified rounds")
+            println!(
+                "{destination}: the model of job {identifier} after its {rounds} certified rounds"
+            )
         }
     }
     if !held.has_release() {

@@ -4,7 +4,8 @@ use anyhow::{Context, ensure};
 use tributary_job::Operation;
 use tributary_wire::DatasetName;
 
-use super::document::{Document, PolicyFile};
+use super::document::Document;
+use super::file::PolicyFile;
 use crate::commands::DataDirArg;
 use crate::consent::check_steward_name;
 

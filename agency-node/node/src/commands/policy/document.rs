@@ -1,10 +1,7 @@
-//! Small edits to the policy file.
+//! Small edits to the policy's text.
 //!
 //! Only the affected part of the text is changed, so comments and layout stay. An edit is accepted only if the result
 //! parses to exactly the intended policy.
-
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use toml::Value;
@@ -13,77 +10,15 @@ use tributary_job::Operation;
 use tributary_job::spec::PrivacyMode;
 use tributary_settings::edit;
 
-use crate::commands::support::context;
-use crate::data_dir::DataDir;
 use crate::policy::Policy;
-use crate::state::storage::Storage;
-
-/// The policy file with edits that are not saved yet.
-pub(crate) struct PolicyFile {
-    pub(super) path: PathBuf,
-    pub(crate) document: Document,
-    /// The file's text before the edits.
-    original: String,
-}
 
 /// The policy's text and its parsed form.
+#[derive(Clone)]
 pub(crate) struct Document {
     text: String,
     policy: Policy,
     /// Human-readable descriptions of the edits so far.
     changes: Vec<String>,
-}
-
-impl PolicyFile {
-    pub(super) fn open(dir: &DataDir) -> anyhow::Result<Self> {
-        let config = dir.config()?;
-        // Load the policy first, to report a missing or invalid file.
-        dir.policy(&config)?;
-        // The policy may be a symbolic link into a configuration folder, so edit its target.
-        let path = dir.path().join(&config.policy).canonicalize()?;
-        let original = tributary_files::read_text(&path)?;
-        Ok(Self { document: Document::parse(original.clone())?, path, original })
-    }
-
-    /// Opens the policy file, or returns `None` if the node has none yet.
-    pub(crate) fn open_if_exists(dir: &DataDir) -> anyhow::Result<Option<Self>> {
-        dir.path().join(dir.config()?.policy).exists().then(|| Self::open(dir)).transpose()
-    }
-
-    pub(crate) fn policy(&self) -> &Policy {
-        &self.document.policy
-    }
-
-    /// Allows jobs on a dataset that have this privacy mode and this person column.
-    pub(crate) fn allow_unit(
-        &mut self,
-        dataset: &str,
-        mode: PrivacyMode,
-        person: Option<&str>,
-    ) -> anyhow::Result<()> {
-        self.document.add_mode(dataset, mode)?;
-        person.map_or(Ok(()), |column| self.document.set_person_column(dataset, column))
-    }
-
-    /// Saves, prints and audits the edits of a command. Returns whether there were any.
-    pub(crate) async fn save(self, storage: &Storage, command: &str) -> anyhow::Result<bool> {
-        let Self { path, document, original } = self;
-        if document.changes.is_empty() {
-            return Ok(false);
-        }
-        ensure!(
-            tributary_files::read_text(&path)? == original,
-            "{} has just been edited, and was not overwritten: run the command again",
-            path.display()
-        );
-        let (mode, outcome) =
-            (path.metadata()?.permissions().mode() & 0o777, document.changes.join("; "));
-        tributary_files::replace(&path, document.text.as_bytes(), Some(mode))
-            .with_context(|| format!("writing {}, so that {outcome}", path.display()))?;
-        println!("{}: {outcome}. The change applies immediately", path.display());
-        context::audit_command(storage, command, &outcome).await?;
-        Ok(true)
-    }
 }
 
 impl Document {
@@ -93,6 +28,10 @@ impl Document {
 
     pub(super) fn policy(&self) -> &Policy {
         &self.policy
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.text
     }
 
     /// Describes the edits so far.
@@ -193,7 +132,7 @@ impl Document {
 
     /// Allows a privacy mode wherever the mode `record` or `person` is allowed. These modes differ only in their unit,
     /// whereas a policy with other modes, such as `record-local`, trusts the other agencies less.
-    fn add_mode(&mut self, dataset: &str, mode: PrivacyMode) -> anyhow::Result<()> {
+    pub(super) fn add_mode(&mut self, dataset: &str, mode: PrivacyMode) -> anyhow::Result<()> {
         if !has_distributed_mode(&self.policy.modes) {
             return Ok(());
         }
@@ -215,7 +154,7 @@ impl Document {
         self.extend("approval.auto.modes", Value::try_from(&auto.modes)?, name, intended)
     }
 
-    fn set_person_column(&mut self, dataset: &str, column: &str) -> anyhow::Result<()> {
+    pub(super) fn set_person_column(&mut self, dataset: &str, column: &str) -> anyhow::Result<()> {
         let mut intended = self.policy.clone();
         if intended.person_columns.insert(dataset.to_owned(), column.to_owned()).as_deref()
             == Some(column)

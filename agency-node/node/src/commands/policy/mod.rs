@@ -2,6 +2,7 @@
 
 mod allow;
 pub(crate) mod document;
+pub(crate) mod file;
 pub(crate) mod models;
 pub(crate) mod preset;
 
@@ -33,6 +34,7 @@ impl Policy {
                 let policy = dir.policy(&dir.config()?)?;
                 println!("the policy is valid");
                 policy.warnings().into_iter().for_each(|remark| println!("note: {remark}"));
+                policy.describe_machine_limit().inspect(|limit| println!("note: {limit}"));
                 // Without a daemon, nothing else notices an edited file.
                 if dir.ledger_copy()?.is_some() {
                     dir.storage_unchecked().await?.copy_decisions().await?;
@@ -41,7 +43,7 @@ impl Policy {
             Self::Allow(allow) => allow.run().await?,
             Self::Tighten(dir) => {
                 let dir = dir.open()?;
-                let mut file = document::PolicyFile::open(&dir)?;
+                let mut file = file::PolicyFile::open(&dir)?;
                 file.document.tighten()?;
                 if !file.save(&dir.storage().await?, "policy tighten").await? {
                     println!("the policy already has these rules");

@@ -55,8 +55,9 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
         .for_each(|warning| warning!("settings_check", "{warning}").emit());
     // Test the metrics port only if the daemon is not running, because a running daemon has bound it.
     if let (Some(address), Daemon::Down(_)) = (config.metrics, Daemon::probe(dir)?) {
-        monitoring::bind(address).await.map_err(anyhow::Error::msg)?;
+        monitoring::bind(address).map_err(anyhow::Error::msg)?;
     }
+    policy.describe_machine_limit().inspect(|limit| println!("note: {limit}"));
     let file = dir.config_file();
     let trainers = dir.trainers(&config, config.trainer, &policy);
     match trainers.probe_devices(&policy) {

@@ -25,6 +25,7 @@ use crate::commands::dataset::identifiers;
 use crate::commands::dataset::key::{self, KeyedDataset, parse_repeats};
 use crate::commands::dataset::unit;
 use crate::commands::peers::roster::CheckedRoster;
+use crate::commands::policy::file::PolicyFile;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
 use crate::datasets::records::Records;
@@ -132,6 +133,8 @@ impl Steps {
             Stage::First
         };
         let extended = self.extend_policy(dir, name, epsilon_limit, stage)?;
+        check_policy_writable(dir, extended.clone(), name, &choice)
+            .with_context(|| format!("the set-up of {name} has not begun"))?;
 
         match &table.registered {
             Some(row) => fit::store_edits(dir, row, &agreement.edits).await?,
@@ -240,7 +243,7 @@ impl Steps {
         let received = Some(codebook::received_path(dir, name));
         let received = received.filter(|file| file.exists() && !self.answers.no_codebook);
         let Some(file) = self.answers.codebook.clone().or(received) else { return Ok(found) };
-        let shared = codebook::read(&file)?;
+        let shared = self.codebook.clone().map_or_else(|| codebook::read(&file), Ok)?;
         // The invitation's codebook does not replace the columns of the agency's own card, and fills a card without
         // columns only with the operator's consent.
         let may_fill =
@@ -339,6 +342,24 @@ impl Steps {
             &complete(review.columns)?,
         )?)))
     }
+}
+
+/// Checks that the policy can take all edits for a dataset, before its budget is registered for good.
+fn check_policy_writable(
+    dir: &DataDir,
+    extended: Option<PolicyFile>,
+    dataset: &str,
+    choice: &UnitChoice,
+) -> anyhow::Result<()> {
+    let Some(mut file) =
+        extended.map_or_else(|| PolicyFile::open_if_exists(dir), |file| Ok(Some(file)))?
+    else {
+        return PolicyFile::check_creatable(dir);
+    };
+    if choice.is_new {
+        file.allow_unit(dataset, unit::mode_of(choice.unit), choice.person.as_deref())?;
+    }
+    file.check_writable()
 }
 
 /// Refuses a new folder of documents or pictures if its description is that of another kind of data.

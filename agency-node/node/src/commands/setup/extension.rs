@@ -8,7 +8,7 @@ use tributary_messages::say;
 
 use super::Steps;
 use super::proposal::explain_survivors;
-use crate::commands::policy::document::PolicyFile;
+use crate::commands::policy::file::PolicyFile;
 use crate::commands::policy::models::allows_pretrained;
 use crate::commands::policy::preset::Preset;
 use crate::data_dir::DataDir;

@@ -30,6 +30,7 @@ use tributary_daemon::doctor::Report;
 use tributary_data::mapping::FormatOptions;
 use tributary_messages::say;
 use tributary_process::shell::quoted;
+use tributary_process::streams::{is_stream, read_input};
 use tributary_training::TrainerKind;
 use tributary_transport::roster::RosterFingerprint;
 use tributary_transport::{EnrolError, Invitation};
@@ -44,7 +45,6 @@ use super::enrol::{self, Enrol};
 use super::policy::preset::{Preset, PresetValues};
 use super::status::daemon::Daemon;
 use super::support::context::{self, CommandContext};
-use super::support::io::read_secret;
 use super::support::terminal::Terminal;
 use crate::budget_ledger::BudgetLedger;
 use crate::config::PreparedConfig;
@@ -80,6 +80,8 @@ pub(crate) struct Setup {
 /// The inputs of the set-up steps: the answers from options or a file, and the terminal that prompts for missing ones.
 struct Steps {
     answers: Answers,
+    /// The content of `--codebook`, which may come from standard input.
+    codebook: Option<SharedCodebook>,
     terminal: Option<Terminal>,
     /// The defaults of the prompts for the dataset that is being set up.
     proposal: Proposal,
@@ -92,10 +94,10 @@ impl Setup {
             None => self.answers,
         };
         answers.check()?;
-        answers.codebook.as_deref().map(codebook::read).transpose()?;
+        let codebook = answers.codebook.as_deref().map(codebook::read).transpose()?;
         let roster = answers.roster.as_deref().map(str::parse).transpose().context("--roster")?;
         let terminal = Terminal::open().filter(|_| !self.no_input);
-        let mut steps = Steps { answers, terminal, proposal: Proposal::default() };
+        let mut steps = Steps { answers, codebook, terminal, proposal: Proposal::default() };
         if steps.terminal.is_none() {
             steps.check_complete(&self.data_dir).await?;
         }
@@ -193,7 +195,9 @@ impl Steps {
         if let Ok(dir) = DataDir::open(path) {
             let agency = dir.config()?.agency;
             // An enrolled node no longer needs the invitation, so its file may have been deleted.
-            if let Some(file) = self.answers.invitation.as_ref().filter(|file| file.exists()) {
+            if let Some(file) =
+                self.answers.invitation.as_ref().filter(|file| is_stream(file) || file.exists())
+            {
                 let invitation = read_invitation(file)?;
                 let (invited, trusted_authorities) =
                     (invitation.token.member(), dir.credentials(&dir.config()?)?.authorities()?);
@@ -221,7 +225,7 @@ impl Steps {
         let Invitation { aggregator, token, codebooks } = invitation;
         let reinvite_command = format!("tributary aggregator invite {} --again", token.member());
         let enrolment = Enrol::new(path, aggregator, self.answers.proxy.clone());
-        enrolment.enrol(&token, None).await.map_err(|error| match error.downcast_ref() {
+        enrolment.enrol(&token, Some(codebooks), None).await.map_err(|error| match error.downcast_ref() {
             Some(EnrolError::Token(_) | EnrolError::Refused { .. }) => anyhow::anyhow!(
                 "the invitation cannot be used: {error}. The central team writes a new one with `{reinvite_command}`; \
                  then run the set-up with the new invitation. If anyone outside your agency used the old one, tell \
@@ -230,7 +234,6 @@ impl Steps {
             _ => error,
         })?;
         let dir = DataDir::open(path)?;
-        codebook::save_received(&dir, &codebooks)?;
         store_prepared_records(&dir)?;
         Ok(dir)
     }
@@ -419,7 +422,7 @@ fn has_policy(dir: &DataDir) -> anyhow::Result<bool> {
 }
 
 fn read_invitation(file: &Path) -> anyhow::Result<Invitation> {
-    Invitation::parse(&read_secret(file, "invitation")?).with_context(|| file.display().to_string())
+    Invitation::parse(&read_input(file, "invitation")?).with_context(|| file.display().to_string())
 }
 
 fn ask_preset(terminal: Terminal, proposed: Preset) -> anyhow::Result<Preset> {

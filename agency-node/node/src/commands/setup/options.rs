@@ -44,11 +44,11 @@ pub(super) struct Answers {
     /// A TOML file that maps the table's columns to those that jobs use, as for `dataset add`.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(super) mapping: Option<PathBuf>,
-    /// The federation's codebook for the dataset, from which its card is made. If left out, the codebook that the
-    /// invitation carries is used.
+    /// The federation's codebook for the dataset, from which its card is made; `-` reads standard input. If left out, the
+    /// codebook that came with the invitation or the enrolment is used.
     #[arg(long, value_name = "CODEBOOK.toml")]
     pub(super) codebook: Option<PathBuf>,
-    /// Ignore the codebook that the invitation carries.
+    /// Ignore the codebook that came with the invitation or the enrolment.
     #[arg(long)]
     pub(super) no_codebook: bool,
     /// Accept the proposed mapping from the table's names and values to those of the codebook or the card. A column

@@ -13,10 +13,10 @@ use tributary_data::periods::PeriodFilter;
 use tributary_job::plan::TableSize;
 use tributary_job::{Job, Operation};
 use tributary_messages::warning;
+use tributary_process::streams::read_input;
 use tributary_secagg::VerifyingKey;
 use zeroize::Zeroizing;
 
-use super::io::read_secret;
 use super::names::{identifies_job, is_identifier};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::DataDirArg;
@@ -57,7 +57,7 @@ impl Passphrase {
     /// Reads the passphrase from the file, if one is given.
     pub fn read(&self) -> anyhow::Result<Option<Zeroizing<String>>> {
         let Some(path) = &self.passphrase_file else { return Ok(None) };
-        let text = read_secret(path, "passphrase")?;
+        let text = read_input(path, "passphrase")?;
         let line = text.lines().next().unwrap_or_default();
         ensure!(!line.is_empty(), "the passphrase is empty");
         Ok(Some(Zeroizing::new(line.to_owned())))

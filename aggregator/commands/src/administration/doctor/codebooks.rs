@@ -1,10 +1,10 @@
 //! The checks of `doctor` about what agencies must agree on: the columns of their cards, and their open periods.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tributary_catalogue::{Calendar, Codebook, DatasetCard};
 use tributary_control_plane::catalogue::{self, Entry};
-use tributary_control_plane::data_dir::CODEBOOKS_FILE;
+use tributary_control_plane::data_dir::codebooks::Codebooks;
 use tributary_control_plane::text::join_truncated;
 use tributary_control_plane::view::View;
 use tributary_daemon::doctor::Report;
@@ -26,9 +26,7 @@ impl DoctorContext<'_> {
         datasets: BTreeSet<&str>,
     ) -> anyhow::Result<()> {
         // The command `codebook` reports a damaged file.
-        let file = std::fs::read_to_string(self.dir.path().join(CODEBOOKS_FILE));
-        let texts: BTreeMap<String, String> =
-            toml::from_str(&file.unwrap_or_default()).unwrap_or_default();
+        let texts = Codebooks::load(self.dir.path()).map(|found| found.texts).unwrap_or_default();
         let today = Moment::from_seconds(self.now).civil();
         let now = (i32::try_from(today.year)?, u8::try_from(today.month)?);
         for dataset in datasets {

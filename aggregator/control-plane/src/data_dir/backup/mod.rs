@@ -50,7 +50,7 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
         part(STATE, RestoreRule::MustBeAbsent, false),
         // An existing configuration takes precedence over the one in the backup.
         part(crate::config::FILE, RestoreRule::KeepExisting, false),
-        part(crate::data_dir::CODEBOOKS_FILE, RestoreRule::KeepExisting, false),
+        part(crate::data_dir::codebooks::FILE, RestoreRule::KeepExisting, false),
         part("ca.pem", RestoreRule::MustMatch, false),
         // The release key is created for the first signed model release, so a key that is already in the directory has
         // been used to sign a release and must be kept.

@@ -11,11 +11,12 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use tributary_ledger::{Entry, Head};
 use tributary_messages::warning;
+use tributary_process::streams;
 use tributary_secagg::VerifyingKey;
 
 use crate::budget_ledger::{BudgetLedger, BudgetStatus, budget_of};
 use crate::clock::timestamp;
-use crate::commands::support::io::{print_json, read_text};
+use crate::commands::support::io::print_json;
 use crate::data_dir::DataDir;
 use crate::state::halt;
 use crate::state::ledger_copy::CopyProblem;
@@ -180,6 +181,7 @@ pub(super) async fn resolve_halt(
 /// Prints the budget ledger or its copy as JSON lines, or writes them to `out`. An outdated ledger is still printed, for
 /// inspection, but the command then fails.
 pub(crate) async fn export(dir: &DataDir, out: Option<&Path>, of_copy: bool) -> anyhow::Result<()> {
+    let out = out.filter(|file| !streams::is_stream(file));
     let (lines, checked) = if of_copy {
         let copy = dir.ledger_copy()?.context("node.toml names no copy of the budget ledger")?;
         let copied = copy.read_all().await?;
@@ -266,7 +268,7 @@ pub(super) fn check_lines(lines: &[String], key: &VerifyingKey) -> anyhow::Resul
 }
 
 pub(crate) fn read_lines(path: &Path) -> anyhow::Result<Vec<String>> {
-    Ok(read_text(path)?.lines().map(str::to_owned).collect())
+    Ok(streams::read_input(path, "ledger export")?.lines().map(str::to_owned).collect())
 }
 
 pub(crate) fn parse_entries(lines: &[String]) -> anyhow::Result<Vec<Entry>> {

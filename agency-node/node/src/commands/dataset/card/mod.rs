@@ -47,7 +47,7 @@ pub struct CardAction {
     set: Option<PathBuf>,
     /// Put the columns of the federation's codebook on the card, after proposing a mapping for the names and values
     /// that the table spells differently. Your contact, terms of use, missing-value markers and codes, other columns
-    /// and hidden columns stay as they are.
+    /// and hidden columns stay as they are. `-` reads standard input.
     #[arg(long, value_name = "CODEBOOK.toml")]
     codebook: Option<PathBuf>,
     /// Print the published card as TOML, so that you can edit it and publish it again with --set.

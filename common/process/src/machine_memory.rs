@@ -4,15 +4,8 @@ use std::path::Path;
 
 /// Returns the smallest of the installed memory and this process's cgroup limits, in bytes, or `None` if all are
 /// unknown.
-pub(crate) fn machine_memory() -> Option<u64> {
-    let found = read_memory_limit(Path::new("/"));
-    if found.is_none() {
-        tracing::warn!(
-            "the machine's memory is unknown, so jobs are admitted whatever their size: set `capacity.memory_mib`, or \
-             let the service read /proc/meminfo (`ProcSubset=pid` of systemd hides it)"
-        );
-    }
-    found
+pub fn machine_memory() -> Option<u64> {
+    read_memory_limit(Path::new("/"))
 }
 
 /// Reads the memory limit from `proc/meminfo` and from the cgroup files under `root`. Either source suffices, because a
