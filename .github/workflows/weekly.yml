@@ -36,6 +36,7 @@ jobs:
           - packages
           - installation
           - systemd
+          - containers
           - fips
           - released
           - deployment

@@ -14,7 +14,7 @@ mkdir -p "$root/srv" && mkdir -p -m 0700 "$node_dir" "$aggregator_dir"
 trap 'status=$?; kill $(cat ./*.pid) 2> /dev/null || true; [ $status = 0 ] || tail -n 20 agg*.log agency*.log' EXIT
 
 page() {
-  sed -E "s#(/var/lib|/srv)/#$root&#g; s#0.0.0.0:7443#127.0.0.1:$port#" "${unpacked[$1]}"/usr/share/doc/*/"$2"
+  sed -E "s#(/var/lib|/srv)/#$root&#g; s#init --host#init --listen 127.0.0.1:$port --host#" "${unpacked[$1]}"/usr/share/doc/*/"$2"
 }
 as() { package=${unpacked[$1]} PATH=${unpacked[$1]}/usr/bin:/usr/bin:/bin "${@:2}"; }
 as_root() { "$@"; }

@@ -19,18 +19,16 @@ const FORWARDED: [Signal; 4] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP,
 /// In process 1, runs this program as a child process, and returns its exit code. In any other process, returns `None`.
 /// Call this function before starting a thread.
 pub fn supervise_if_first_process() -> Option<ExitCode> {
-    (std::process::id() == 1).then(|| {
-        supervise().map(ExitCode::from).unwrap_or_else(|error| {
-            error!("failed", "cannot run the command below process 1: {error}; is /proc mounted?")
-                .emit();
-            ExitCode::FAILURE
-        })
-    })
+    // Without /proc the program cannot find itself, and has to run as process 1.
+    let program = (std::process::id() == 1).then(std::env::current_exe)?.ok()?;
+    Some(supervise(Command::new(program)).map(ExitCode::from).unwrap_or_else(|error| {
+        error!("failed", "cannot run the command below process 1: {error}").emit();
+        ExitCode::FAILURE
+    }))
 }
 
-fn supervise() -> io::Result<u8> {
-    let (mut command, mut arguments) =
-        (Command::new(std::env::current_exe()?), std::env::args_os());
+fn supervise(mut command: Command) -> io::Result<u8> {
+    let mut arguments = std::env::args_os();
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
     let child = Pid::from_raw(command.spawn()?.id().cast_signed());
     // The signals are blocked only now, because a child process inherits the mask.

@@ -344,8 +344,6 @@ epsilon = 8.0
 delta = 1e-6
 clip_norm = 1.0
 sampling_rate = 0.3
-# This is what a run derives for 1,500 persons. An unresolved job has 20, whose noise can spoil the standardisation.
-statistics_noise_multiplier = 4.1
 
 [evaluation]
 "#;
@@ -356,9 +354,12 @@ fn regression_network_learns_in_every_mode() {
     if !trainers::trainer_is_built() {
         return;
     }
+    let mut by_person = job_in_mode(STAYS, PrivacyMode::Person, Some("person"), 12);
+    // This is what a run derives for 1,500 persons. Jobs that protect records keep the default of 20.
+    by_person.privacy.statistics_noise_multiplier = 4.1;
     let jobs = [
         job_in_mode(STAYS, PrivacyMode::Record, None, 12),
-        job_in_mode(STAYS, PrivacyMode::Person, Some("person"), 12),
+        by_person,
         job_in_mode(STAYS, PrivacyMode::RecordLocal, None, 12),
         job_in_mode(STAYS, PrivacyMode::None, None, 12),
         with_local_steps(job_in_mode(STAYS, PrivacyMode::None, None, 4), 0.1),

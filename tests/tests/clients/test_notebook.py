@@ -1,7 +1,7 @@
 """Runs the study notebook ``federation.ipynb`` in a Jupyter kernel: on synthetic tables, and against real daemons.
 
-Real nodes take no seed, so nothing that depends on their noise is asserted. The estimates come from the same steps on the
-nodes' tables, with seeded noise.
+Real nodes take no seed, so only their regressions are compared with R, within five standard errors. The other estimates come
+from the same steps on the nodes' tables, with seeded noise.
 
 ``TRIBUTARY_PAPER`` names a folder that receives a copy of the notebook's results.
 """
@@ -60,6 +60,8 @@ class Notebook(unittest.TestCase):
             real, seeded = read_results(paper), read_results(Path(folder, "seeded"))
             self.assertEqual(real.keys(), seeded.keys())
             self.check_estimates(seeded)
+            for results in (real, seeded):
+                self.check_regressions(results)
             self.assertIn("age, median (Q1 to Q3)", (paper / "table1.md").read_text())
             for name in ("curves.svg", "adjusted.svg", "subgroups.svg"):
                 self.assertTrue(ElementTree.parse(paper / name).getroot().tag.endswith("svg"))
@@ -79,6 +81,8 @@ class Notebook(unittest.TestCase):
         self.assertAlmostEqual(overall["rate"], 11.78, delta=2)
         at_ten_years = next(point for point in results["curves"]["curves"][0]["points"] if point["time"] == 10)
         self.assertAlmostEqual(at_ten_years["survival"], 0.897, delta=0.02)
+
+    def check_regressions(self, results):
         for fit, ratio in ((results["adjusted"], 1.454), (results["subgroups"]["groups"][1], 1.065)):
             term = fit["terms"][0]
             self.assertEqual(term["term"], "nafld=yes")

@@ -2,6 +2,7 @@
 
 mod agency_program;
 mod charts;
+mod containers;
 mod fips;
 mod images;
 mod kubernetes;

@@ -24,6 +24,7 @@ const DOWNLOAD_ENCODER: &str = "from huggingface_hub import snapshot_download\n\
 #[serde(rename_all = "lowercase")]
 pub(super) enum Tool {
     Browser,
+    Containers,
     Databases,
     Fips,
     Infrastructure,
@@ -45,6 +46,7 @@ pub(super) fn install(repo: &Repo, tools: &[Tool]) -> Result<Variables> {
     for tool in tools {
         match tool {
             Tool::Browser => apt::install_browser(),
+            Tool::Containers => apt::install_containers(repo.root()),
             Tool::Databases => {
                 variables
                     .extend(apt::install_databases().then(|| flag("TRIBUTARY_REQUIRE_POSTGRES")));

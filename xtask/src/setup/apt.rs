@@ -91,6 +91,19 @@ pub fn install_infrastructure(root: &Path) {
     }
 }
 
+/// Installs Buildah and runc, which build and run the images, and puts Helm and Docker Compose into `target/tools/bin`.
+pub fn install_containers(root: &Path) {
+    if !["buildah", "runc", "socat", "ip"].iter().all(|tool| runs("which", &[tool])) {
+        install_if_possible(
+            "Buildah and runc, for the tests of the container images",
+            &["buildah", "runc", "socat", "iproute2"],
+        );
+    }
+    let tools = root.join("target").join("tools");
+    install_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
+    install_from_conda(&tools, "docker-compose", "version", &["docker-compose"]);
+}
+
 /// Installs actionlint, which checks the workflows, into `target/tools/bin`.
 pub fn install_workflow_linter(root: &Path) {
     install_from_conda(

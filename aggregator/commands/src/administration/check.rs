@@ -213,8 +213,8 @@ mod tests {
         assert!(!folder.path().join("unmounted").exists());
     }
 
-    #[test]
-    fn missing_database_and_world_writable_files_are_reported() {
+    #[tokio::test]
+    async fn missing_database_and_world_writable_files_are_reported() {
         let (_folder, dir, config) = directory(0);
         assert_eq!(check(&dir, &config).unwrap(), [""; 0]);
         #[cfg(unix)]

@@ -327,7 +327,7 @@ mod tests {
         assert_eq!(misspelt, expected);
         let metrics = sample.replace("# metrics =", "metrics =");
         assert!(Config::parse(&metrics).unwrap().metrics.unwrap().ip().is_loopback());
-        let with_same_address = metrics.replace("127.0.0.1:9443", "0.0.0.0:7443");
+        let with_same_address = metrics.replace("127.0.0.1:9443", "[::]:7443");
         assert!(Config::parse(&with_same_address).unwrap_err().contains("must differ from listen"));
         assert!(Config::parse(&sample.replace("# uploads = 16", "uploads = 0")).is_err());
         assert!(Config::parse(&sample.replace("step_seconds = 30", "step_seconds = 0")).is_err());

@@ -48,6 +48,7 @@ fn operators_and_functions_give_expected_values() {
         ("a >= 6 and a <= 6 and a != 7", "true"),
         ("word == 'Type 2'", "true"),
         ("a == '6.0'", "true"),
+        ("concat('#', a) == '#06'", "false"),
         ("word < 'Type 3'", "true"),
         ("born < '1960-01-01'", "true"),
         ("if(a > 5, 'old', 'young')", "'old'"),

@@ -50,9 +50,7 @@ impl Engine {
     ) -> Result<(), Refusal> {
         self.check_slots_beside(job, counts)?;
         if job.spec().is_query() {
-            // A query cannot make a held job lend its memory.
-            return self
-                .check_machine_memory(job, |other| other.occupies_slot() || other.is_loaded());
+            return self.check_memory_for_query(job, counts);
         }
         let total_mib = |counts: fn(&ActiveJob) -> bool, mib: &dyn Fn(&Job) -> u64| {
             let others = self.jobs.training.iter().filter(|other| other.job.hash() != job.hash());
@@ -75,32 +73,27 @@ impl Engine {
                 return Err(Refusal::new(RefusalCode::Busy, text));
             }
         }
-        self.check_machine_memory(job, counts)
+        Ok(())
     }
 
-    /// Refuses a job as `Busy` if it does not fit into the machine's memory beside the others. The policy limits training
-    /// jobs and the query separately, but they share one machine.
-    fn check_machine_memory(
+    /// Refuses a query as `Busy` if it does not fit into the machine's memory beside the training jobs. A training job never
+    /// waits for a query in turn, because two nodes that accepted them in opposite orders would block each other.
+    fn check_memory_for_query(
         &self,
-        job: &Job,
+        query: &Job,
         counts: fn(&ActiveJob) -> bool,
     ) -> Result<(), Refusal> {
         let policy = &self.setup.policy;
-        let training =
-            self.jobs.training.iter().filter(|other| counts(other)).map(|other| &*other.job);
-        let query =
-            self.jobs.query.iter().filter(|_| !job.spec().is_query()).map(|other| &*other.job);
-        let mut others =
-            training.chain(query).filter(|other| other.hash() != job.hash()).peekable();
-        let Some(limit) = policy.machine_memory_mib.filter(|_| others.peek().is_some()) else {
-            return Ok(());
-        };
-        let needs = others.chain([job]).map(|job| self.setup.memory_mib(job, self.place(job)));
-        if needs.fold(policy.extra_thread_bytes() >> 20, u64::saturating_add) <= limit {
-            return Ok(());
+        let training = self.jobs.training.iter().filter(|other| counts(other));
+        let needs = training.map(|other| self.setup.memory_mib(&other.job, other.placement));
+        let Some(taken) = needs.reduce(u64::saturating_add) else { return Ok(()) };
+        let needed = taken
+            .saturating_add(policy.extra_thread_bytes() >> 20)
+            .saturating_add(self.setup.memory_mib(query, self.place(query)));
+        if policy.machine_memory_mib.is_some_and(|limit| needed > limit) {
+            return Err(self.busy_refusal_for(query));
         }
-        let text = "this job does not fit into the node's memory beside the jobs in progress";
-        Err(Refusal::new(RefusalCode::Busy, text))
+        Ok(())
     }
 
     /// Replaces a refusal by `Busy` if the cause may be that another training job has reserved part of the privacy

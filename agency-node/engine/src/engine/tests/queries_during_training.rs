@@ -67,6 +67,26 @@ fn training_keeps_its_key_epoch_and_attempt_numbering_across_a_query() {
     );
 }
 
+/// Each job needs a little over 256 MiB, and the policy allows 8 GiB.
+#[test]
+fn jobs_share_the_memory_of_the_machine_whatever_the_policy_allows() {
+    let (busy, too_large) = (Some(RefusalCode::Busy), Some(RefusalCode::PolicyOperation));
+    for (machine_mib, expected) in [(300, [too_large; 2]), (600, [None, busy]), (700, [None; 2])] {
+        let mut federation = Federation::new(JOB);
+        let engine = &mut federation.engines[0];
+        engine.setup.policy = policy().within_memory(Some(machine_mib));
+        // The limit outlasts a change of the policy file.
+        engine.set_policy(policy());
+        let training = refusal_code_of(federation.answer(0));
+        federation.change(replace_with_query);
+        assert_eq!(
+            [training, refusal_code_of(federation.answer(0))],
+            expected,
+            "{machine_mib} MiB"
+        );
+    }
+}
+
 #[test]
 fn ledger_holds_training_and_query_reservations_together() {
     let mut federation = Federation::new(JOB).accepted();

@@ -179,7 +179,7 @@ async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> 
     );
     let end_warning = export_end_warning(&exported)?;
     if exported != local_lines {
-        recover::recover_from(dir, storage, file).await?;
+        recover::recover_from_lines(dir, storage, (file, &exported)).await?;
     } else {
         let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
         storage.append_all(&recover::forfeit_open_jobs(dir, &mut ledger)?).await?;

@@ -104,11 +104,20 @@ pub(crate) async fn recover_from(
 ) -> anyhow::Result<()> {
     let lines = read_lines(path)?;
     ensure!(!lines.is_empty(), "{} is empty", path.display());
-    parse_entries(&lines)?;
-    check_lines(&lines, &dir.identity()?.verifying_key())?;
+    recover_from_lines(dir, storage, (path, &lines)).await
+}
+
+/// As [`recover_from`], for an export that has been read already. Standard input can be read only once.
+pub(crate) async fn recover_from_lines(
+    dir: &DataDir,
+    storage: &Storage,
+    (path, lines): (&Path, &[String]),
+) -> anyhow::Result<()> {
+    parse_entries(lines)?;
+    check_lines(lines, &dir.identity()?.verifying_key())?;
     // If the head file exists, `extend` shows that the export is complete.
     let is_complete = storage.ledger_head().read()?.is_some();
-    extend(dir, storage, &lines, &path.display().to_string(), is_complete).await
+    extend(dir, storage, lines, &path.display().to_string(), is_complete).await
 }
 
 /// Restores the ledger's missing entries from its copy, which `copied` holds in full.

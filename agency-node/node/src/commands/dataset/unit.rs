@@ -77,8 +77,10 @@ pub(crate) async fn change(
     let listed =
         policy.as_ref().map(|file| file.policy().person_columns.clone()).unwrap_or_default();
     // Another identifier makes other groups of rows a person, which is another unit.
-    let is_change =
-        old_unit != unit || listed.get(name).zip(person).is_some_and(|(old, new)| old != new);
+    // The ledger's rule counts too, because a read-only policy is edited before this command runs.
+    let dated_by = ledger.date_rule(name).and_then(|rule| rule.person.as_ref());
+    let mut old_columns = listed.get(name).into_iter().chain(dated_by);
+    let is_change = old_unit != unit || old_columns.any(|old| person.is_some_and(|new| old != new));
     if is_change {
         // Fail before any table is read. This entry is not stored.
         ledger.change_unit(name, unit, &timestamp(), &identity)?;
@@ -226,6 +228,33 @@ mod tests {
     use super::*;
     use crate::commands::policy::preset::{Preset, PresetValues};
     use crate::fixtures::{charge, cost, enrolled_data_dir};
+
+    #[tokio::test]
+    async fn periods_follow_a_person_column_that_the_policy_names_already() {
+        let (root, dir) = enrolled_data_dir();
+        let (storage, path) = (dir.storage().await.unwrap(), root.path().join("a.csv"));
+        std::fs::write(&path, "old,new,day\n1,2,2026-01-01\n").unwrap();
+        let budget = BudgetSource::NewAccount(budget_limit(4.0, 1e-6).unwrap());
+        register_dataset(&dir, "a", &path, &Source::default(), 10, &budget).await.unwrap();
+        let load_ledger =
+            async || BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
+        let (rule, identity) = (crate::fixtures::date_rule("day"), dir.identity().unwrap());
+        let entry =
+            load_ledger().await.declare_date("a", rule, "jane", &timestamp(), &identity).unwrap();
+        storage.append_all(&[entry]).await.unwrap();
+        let values = PresetValues {
+            datasets: &["a".to_owned()],
+            epsilon_limit: 4.0,
+            ..PresetValues::default()
+        };
+        for column in ["old", "new"] {
+            let policy =
+                format!("person_columns.a = '{column}'\n{}", Preset::Standard.policy(&values));
+            std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
+            change(&dir, "a", ProtectedUnit::Person, Some(column)).await.unwrap();
+            assert_eq!(load_ledger().await.date_rule("a").unwrap().person.as_deref(), Some(column));
+        }
+    }
 
     #[tokio::test]
     async fn ledger_policy_and_cards_change_together_and_a_used_budget_keeps_its_spending() {

@@ -1,11 +1,11 @@
 //! The policy file, as commands edit it. Where it is read-only, as in a Kubernetes pod, they print the change as a diff.
 
-use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use similar::TextDiff;
 use tributary_job::spec::PrivacyMode;
 
@@ -109,9 +109,10 @@ impl PolicyFile {
 /// Tries whether a file could be replaced, without changing it.
 fn try_replacing(file: &Path) -> io::Result<()> {
     tempfile::tempfile_in(file.parent().unwrap_or(Path::new(".")))?;
-    // A single file can be mounted read-only in a writable folder.
-    match File::options().append(true).open(file) {
-        Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => Err(error),
-        _ => Ok(()),
+    // A file that is mounted by itself cannot be replaced, even in a writable folder.
+    let status = statx(CWD, file, AtFlags::empty(), StatxFlags::empty());
+    if status.is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)) {
+        return Err(io::Error::other("the file is a mount point"));
     }
+    Ok(())
 }

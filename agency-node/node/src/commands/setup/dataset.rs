@@ -243,7 +243,12 @@ impl Steps {
         let received = Some(codebook::received_path(dir, name));
         let received = received.filter(|file| file.exists() && !self.answers.no_codebook);
         let Some(file) = self.answers.codebook.clone().or(received) else { return Ok(found) };
-        let shared = self.codebook.clone().map_or_else(|| codebook::read(&file), Ok)?;
+        let shared = match &self.codebook {
+            Some(given) => given.clone(),
+            None => codebook::read(&file).context(
+                "the federation's codebook cannot be used; --no-codebook sets up the dataset without it",
+            )?,
+        };
         // The invitation's codebook does not replace the columns of the agency's own card, and fills a card without
         // columns only with the operator's consent.
         let may_fill =

@@ -30,7 +30,7 @@ use tributary_daemon::doctor::Report;
 use tributary_data::mapping::FormatOptions;
 use tributary_messages::say;
 use tributary_process::shell::quoted;
-use tributary_process::streams::{is_stream, read_input};
+use tributary_process::streams::read_input;
 use tributary_training::TrainerKind;
 use tributary_transport::roster::RosterFingerprint;
 use tributary_transport::{EnrolError, Invitation};
@@ -195,9 +195,7 @@ impl Steps {
         if let Ok(dir) = DataDir::open(path) {
             let agency = dir.config()?.agency;
             // An enrolled node no longer needs the invitation, so its file may have been deleted.
-            if let Some(file) =
-                self.answers.invitation.as_ref().filter(|file| is_stream(file) || file.exists())
-            {
+            if let Some(file) = self.answers.invitation.as_ref().filter(|file| file.exists()) {
                 let invitation = read_invitation(file)?;
                 let (invited, trusted_authorities) =
                     (invitation.token.member(), dir.credentials(&dir.config()?)?.authorities()?);

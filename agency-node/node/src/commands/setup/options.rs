@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use tributary_process::streams::is_stream;
 
 use super::proposal::MIN_AGENCIES;
 use crate::commands::dataset::add;
@@ -287,6 +288,11 @@ impl Answers {
         ensure!(
             self.passphrase_file.is_none() || !self.no_passphrase,
             "give --passphrase-file or --no-passphrase, not both"
+        );
+        let inputs = [&self.invitation, &self.codebook, &self.passphrase_file];
+        ensure!(
+            inputs.into_iter().flatten().filter(|file| is_stream(file)).count() < 2,
+            "only one option can read standard input: name a file for the others"
         );
         ensure!(self.person.is_none() || !self.no_person, "give --person or --no-person, not both");
         ensure!(

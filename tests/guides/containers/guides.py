@@ -1,10 +1,10 @@
 """Runs the commands of the guides to Compose and Kubernetes in the built images.
 
-Arguments: compose or kubernetes, a scratch folder, docker-compose or helm, tributary, agency-node. Run it as root in new network
-and mount namespaces, because it replaces /etc/hosts and listens on the guides' own ports.
+Arguments: compose or kubernetes, a scratch folder, docker-compose or helm, tributary, agency-node. It needs root.
 """
 
 import contextlib
+import ctypes
 import os
 import re
 import shlex
@@ -140,19 +140,30 @@ def install_commands(tributary):
     for name, script, *arguments in [("docker", "compose.py"), ("helm", "cluster.py", "helm"), ("kubectl", "cluster.py", "kubectl")]:
         (folder / name).write_text(f'#!/bin/sh\nexec {shlex.join([sys.executable, str(HERE / script), *arguments])} "$@"\n')
         (folder / name).chmod(0o755)
-    os.environ.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=str(HERE.parent), NO_PROXY="*", no_proxy="*")
+    os.environ.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=str(REPOSITORY / "tests/python"), NO_PROXY="*", no_proxy="*")
+
+
+def isolate_network():
+    """Gives this process and its children a network with only the loopback, and the guides' host names."""
+    new_network, new_mounts = 0x40000000, 0x20000
+    assert ctypes.CDLL(None).unshare(new_network | new_mounts) == 0, "cannot create namespaces"
+    capture("mount", "--make-rprivate", "/")
+    (home() / "hosts").write_text(HOSTS)
+    capture("mount", "--bind", home() / "hosts", "/etc/hosts")
+    capture("ip", "link", "set", "lo", "up")
 
 
 def main():
+    if os.geteuid() != 0:
+        print("skipped: containers need root")
+        return
     guide, scratch, tool, *programs = sys.argv[1:]
     os.umask(0o022)
     with tempfile.TemporaryDirectory(dir=scratch) as folder, contextlib.ExitStack() as ends:
         os.environ.update(CONTAINERS=folder, REAL_COMPOSE=tool, REAL_HELM=tool)
         build_images(programs)
         install_commands(programs[0])
-        (home() / "hosts").write_text(HOSTS)
-        capture("mount", "--bind", home() / "hosts", "/etc/hosts")
-        capture("ip", "link", "set", "lo", "up")
+        isolate_network()
         ends.callback(remove_all)
         if guide == "compose":
             check_compose()
