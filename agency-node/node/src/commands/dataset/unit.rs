@@ -222,6 +222,7 @@ impl Member {
 
 #[cfg(test)]
 mod tests {
+    use tributary_data::periods::DateSource;
     use tributary_job::Operation;
 
     use super::super::add::{BudgetSource, budget_limit, register_dataset};
@@ -238,7 +239,10 @@ mod tests {
         register_dataset(&dir, "a", &path, &Source::default(), 10, &budget).await.unwrap();
         let load_ledger =
             async || BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
-        let (rule, identity) = (crate::fixtures::date_rule("day"), dir.identity().unwrap());
+        let (rule, identity) = (
+            DateRule { date: DateSource::Column("day".into()), person: None },
+            dir.identity().unwrap(),
+        );
         let entry =
             load_ledger().await.declare_date("a", rule, "jane", &timestamp(), &identity).unwrap();
         storage.append_all(&[entry]).await.unwrap();
