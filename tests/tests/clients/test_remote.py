@@ -98,7 +98,7 @@ class Remote(unittest.TestCase):
             self.federation.table1("visits", ["age", "ward"], by="sex", epsilon=1),
         ]:
             pandas.testing.assert_frame_equal(
-                restarted.job(result.job).wait().summary(), result.summary()
+                restarted.job(result.job).wait(show_withheld=True).summary(), result.summary()
             )
             self.assertIn("Rows (noisy", result.row_account["summary"])
         synthetic = self.federation.synthesize("visits", epsilon=1)

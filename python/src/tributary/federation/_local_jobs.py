@@ -120,7 +120,7 @@ class LocalJob(Job):
         while self.state == "training" and time.monotonic() < deadline:
             time.sleep(0.02)
 
-    def _result(self, status: Mapping[str, Any]) -> TrainedModel:
+    def _result(self, status: Mapping[str, Any], show_withheld: bool) -> TrainedModel:
         warn(status["warnings"])
         output = self._read_log(without_progress(notes=False))
         if output.last("summary"):

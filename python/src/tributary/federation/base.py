@@ -148,7 +148,7 @@ class Federation(ABC):
         ``row_account``, and at real agencies ``covered`` and ``left_out_agencies``. ``epsilon`` is the cost to each
         agency, or ``None`` for the exact answer on local files. Options include ``noise`` (the noise multiplier),
         ``within`` (the 95 % margin of error of a count, in rows), ``person`` (the person identifier column) and
-        ``again`` (compute a new answer to a repeated query, which otherwise fails).
+        ``again`` (compute a new answer to a repeated query, which otherwise fails; ``job(ID).wait()`` gets the stored one).
         """
         options = {**options, "epsilon": _epsilon(epsilon), "plan": plan, "format": "report"}
         data = self._ask("query", self._with_variables(options), [sql])

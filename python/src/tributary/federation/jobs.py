@@ -57,7 +57,7 @@ class Job(ABC):
         """Cancels a waiting or running job. The privacy budget that its rounds have spent stays charged."""
 
     @abstractmethod
-    def _result(self, status: Mapping[str, Any]) -> Any:
+    def _result(self, status: Mapping[str, Any], show_withheld: bool) -> Any:
         """Fetches the result of the job, which is done."""
 
     @property
@@ -66,17 +66,18 @@ class Job(ABC):
         return str(self.status()["state"])
 
     def wait(
-        self, timeout: float | None = None, *, progress: bool | None = None
+        self, timeout: float | None = None, *, progress: bool | None = None, show_withheld: bool = False
     ) -> Any:
         """Waits for the job, and returns its result: a ``TrainedModel``, a query's data frame or an analysis result.
 
-        Neither Ctrl-C nor a timeout ends the job.
+        Neither Ctrl-C nor a timeout ends the job. ``show_withheld`` returns the result of a query or an analysis even if
+        it may be wrong.
 
         Raises:
             FederationError: If the job fails or was cancelled, with the reason.
             TimeoutError: After ``timeout`` seconds.
         """
-        return self._result(self._await_end(timeout, progress))
+        return self._result(self._await_end(timeout, progress), show_withheld)
 
     def _await_end(self, timeout: float | None = None, progress: bool | None = None) -> Mapping[str, Any]:
         """Waits until the job is done, and returns its status."""

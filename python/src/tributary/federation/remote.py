@@ -291,7 +291,7 @@ class RemoteJob(Job):
             shutil.rmtree(folder, ignore_errors=True)
             raise
 
-    def _result(self, status: Mapping[str, Any]) -> Any:
+    def _result(self, status: Mapping[str, Any], show_withheld: bool) -> Any:
         if status["kind"] == "fit":
             model = self.model()
             found = [*model.row_warnings, *model.mean_warnings, *status.get("row_warnings", [])]
@@ -299,7 +299,7 @@ class RemoteJob(Job):
             return model
         federation = self._federation
         # `query --job` also prints the results of analyses, in a different JSON format for each type of analysis.
-        data = federation._run("query", {"job": self.id, "format": "report"}).json()
+        data = federation._run("query", {"job": self.id, "format": "report", "show_withheld": show_withheld}).json()
         analysis = data.get("analysis")
         if analysis is None:
             return answer_frame(data)
