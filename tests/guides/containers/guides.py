@@ -63,8 +63,9 @@ class Party:
 def check_model(party):
     """The exported model must predict that an old patient with a long stay returns, and a young one with a short stay does not."""
     party.run("printf 'ward,age,days\\nheart,88,14\\nheart,21,1\\n' > new.csv")
-    predicted = party.run("command tributary predict model/model.safetensors new.csv --out -")
-    assert re.findall(r"\b(yes|no)\b", "".join(line + "\n" for line in predicted.splitlines()[-2:])) == ["yes", "no"]
+    predicted = party.run("command tributary predict --model model/model.safetensors new.csv --out -")
+    old, young = map(float, re.findall(r"^0\.\d+$", predicted, re.MULTILINE))
+    assert old > 0.5 > young
 
 
 def check_first_process():
