@@ -9,7 +9,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tempfile::TempDir;
+use tributary_messages::say;
 use zeroize::Zeroizing;
+
+/// Whether standard output carries a file.
+static IS_OUTPUT_TAKEN: AtomicBool = AtomicBool::new(false);
 
 /// The place to which a command exports files: a path, or standard output, which gets them as a tar archive.
 #[derive(Debug)]
@@ -65,7 +69,18 @@ pub fn take_output() -> io::Result<File> {
     io::stdout().flush()?;
     let output = io::stdout().as_fd().try_clone_to_owned()?;
     nix::unistd::dup2_stdout(io::stderr())?;
+    IS_OUTPUT_TAKEN.store(true, Ordering::Relaxed);
     Ok(output.into())
+}
+
+/// Prints what a command has done. After [`take_output`] it becomes a diagnostic, so that standard error stays valid as
+/// a stream of JSON events.
+pub fn report(text: impl fmt::Display) {
+    if IS_OUTPUT_TAKEN.load(Ordering::Relaxed) {
+        say!("{text}");
+    } else {
+        println!("{text}");
+    }
 }
 
 impl Destination {

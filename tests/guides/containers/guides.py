@@ -84,6 +84,7 @@ def check_compose():
     check_model(user)
     assert "container has 2048 MiB of memory, so jobs may use at most 1636 MiB" in user.run("nih check-config")
     user.run("mkdir release && central model release $job --out - | tar -x -C release && tributary model verify release")
+    assert "general research use" in user.run("central model export $job --out - | tar -xO model-card.md")
     user.run("nih budget verify --export - < book.jsonl")
     user.run(stop)
     check_first_process()

@@ -41,7 +41,10 @@ fn codebooks_invitations_and_ledgers_pass_through_the_standard_streams() {
     central("codebook --set - < codebook").refused(&["codebook DATASET --set -"]);
     central("codebook visits --set - < codebook").ok();
     central("invite e f --out -").refused(&["one invitation"]);
-    let invitation = central("invite e --out -").ok();
+    let invited = fixture
+        .run("TRIBUTARY_EVENTS=json tributary aggregator invite e --out - --data-dir central");
+    assert!(invited.stderr.lines().all(|line| line.starts_with('{')), "{}", invited.stderr);
+    let invitation = invited.ok();
     assert!(Invitation::parse(&invitation).unwrap().codebooks.contains_key("visits"));
     assert!(!fixture.path().join("-").exists());
 
@@ -86,6 +89,15 @@ fn a_token_delivers_the_codebooks_and_new_settings_keep_the_ledgers_copy() {
     fixture.run("tributary node budget copy --data-dir d copy").ok();
     fixture.run(&enrol).ok();
     assert!(fixture.read("d/node.toml").contains("ledger_copy"));
+    // Only `budget copy` closes a copy, so that no restore trusts it after the move.
+    let settings = fixture.read("settings/node.toml");
+    fixture.write(
+        "settings/node.toml",
+        &format!("{settings}[ledger_copy]\nlocation = '/elsewhere'\n"),
+    );
+    assert!(fixture.run(&enrol).stderr.contains("/elsewhere, which is not used"));
+    assert!(!fixture.read("d/node.toml").contains("elsewhere"));
+    fixture.write("settings/node.toml", &settings);
     fixture.run(&format!("tributary node budget copy --data-dir d --off && {enrol}")).ok();
     assert!(!fixture.read("d/node.toml").contains("ledger_copy"));
 }

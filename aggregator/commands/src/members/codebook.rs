@@ -8,6 +8,7 @@ use anyhow::Context;
 use tributary_arguments::Output;
 use tributary_catalogue::{CARD_FILE_SUFFIX, SharedCodebook};
 use tributary_control_plane::data_dir::codebooks::Codebooks;
+use tributary_messages::note;
 use tributary_process::streams;
 use tributary_wire::DatasetName;
 
@@ -39,6 +40,13 @@ impl CodebookCommand {
         if let Some(file) = &self.set {
             let dataset = insert_file(&mut codebooks, file, self.dataset.as_deref())?;
             codebooks.save()?;
+            if self.target.local_data_dir()?.is_none() {
+                note!(
+                    "own_codebook",
+                    "only the invitations that you write with this identity carry the codebook. A node that enrols with a \
+                     bare token gets the codebooks of the aggregator's data directory"
+                ).emit();
+            }
             println!(
                 "Later invitations carry the codebook of {dataset}. Send the file to the agencies that are already \
                  enrolled, which run `tributary node dataset card {dataset} --codebook FILE`, or, to add the dataset, \

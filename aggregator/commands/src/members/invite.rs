@@ -46,7 +46,8 @@ pub(crate) struct Invite {
     /// These and all later invitations of agencies carry it. May be given several times.
     #[arg(long, value_name = "DATASET.card.toml")]
     codebook: Vec<PathBuf>,
-    /// The folder for the files NAME.invitation. `-` writes the invitation of one member to standard output.
+    /// The folder for the files NAME.invitation. `-` writes the invitation of one member to standard output, and
+    /// cancels that member's earlier, unused one.
     #[arg(long, value_name = "DIR", default_value = "invitations")]
     out: PathBuf,
     /// Number of hours until the invitations expire; at least 1.
@@ -151,19 +152,19 @@ impl Invite {
             written_count += 1;
         }
         if written_count > 0 {
-            println!(
+            streams::report(format!(
                 "Each new invitation to {aggregator} can be used once, and expires in {} hours. Deliver the files \
                  securely. An agency runs `tributary node setup` with its file, and a user runs `tributary connect \
                  --invitation`.",
                 self.valid_hours
-            );
+            ));
         }
         for dataset in codebooks.texts.keys() {
-            println!(
+            streams::report(format!(
                 "Invitations of agencies carry the codebook of {dataset}. An agency that is already enrolled applies it \
                  with `tributary node dataset card {dataset} --codebook FILE`, or adds the dataset with `tributary node \
                  setup --dataset {dataset} --codebook FILE --path PATH`."
-            );
+            ));
         }
         Ok(())
     }

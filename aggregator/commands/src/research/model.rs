@@ -13,7 +13,7 @@ use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::release_list::{CURRENT, Change, Release};
-use tributary_process::streams::Destination;
+use tributary_process::streams::{self, Destination};
 use tributary_value::terminal::align_columns;
 
 use crate::client::Client;
@@ -223,7 +223,7 @@ async fn export(target: &TargetArgs, job: &str, destination: Destination) -> any
     let mut client = target.open().await?;
     warn(&client.fetch_model(job).await?.save_model(out).await?);
     report_state(&mut client, job, Some(out)).await?;
-    println!("{destination}: the certified model of {job}");
+    streams::report(format!("{destination}: the certified model of {job}"));
     Ok(destination.finish()?)
 }
 
@@ -253,7 +253,10 @@ async fn export_merged(
     let model = TunedModel::open(&file)?;
     let base = base.map_or_else(|| find_base(&model), Ok)?;
     warn(&bundle::export(&file, Form::Merged { base: &base }, out)?);
-    println!("{destination}: the model of {job}, merged into {}", model.base()?.name);
+    streams::report(format!(
+        "{destination}: the model of {job}, merged into {}",
+        model.base()?.name
+    ));
     Ok(destination.finish()?)
 }
 
@@ -294,7 +297,9 @@ async fn release(target: &TargetArgs, job: &str, destination: Destination) -> an
     let mut client = target.open().await?;
     client.fetch_signed_release(job).await?.save_signed_release(out).await?;
     report_state(&mut client, job, None).await?;
-    println!("{destination}: the signed release of {job}; `tributary model verify` checks it");
+    streams::report(format!(
+        "{destination}: the signed release of {job}; `tributary model verify` checks it"
+    ));
     Ok(destination.finish()?)
 }
 

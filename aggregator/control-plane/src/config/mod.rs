@@ -10,7 +10,7 @@ mod sign_in;
 mod store;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 
@@ -214,6 +214,11 @@ impl Config {
         let mut config: Self = tributary_settings::parse(text).map_err(|e| e.to_string())?;
         let public_hosts = config.address.as_deref().map(address::list_hosts).transpose();
         for host in public_hosts.map_err(|e| format!("address: {e}"))?.into_iter().flatten() {
+            if host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+                return Err(format!(
+                    "address: members cannot connect to {host}: give the public host name"
+                ));
+            }
             if !config.hosts.contains(&host) {
                 config.hosts.push(host);
             }
@@ -310,7 +315,9 @@ mod tests {
         let config = parse("address = 'https://b.example:443'\nhosts = ['a.example']").unwrap();
         assert_eq!(config.hosts, ["a.example", "b.example"]);
         assert_eq!(Config::parse(&toml::to_string(&config).unwrap()), Ok(config));
-        assert!(parse("address = 'b.example'").unwrap_err().starts_with("address: "));
+        for invalid in ["b.example", "https://[::]:443"] {
+            assert!(parse(&format!("address = '{invalid}'")).unwrap_err().starts_with("address: "));
+        }
         assert!(parse("").unwrap_err().starts_with("hosts: "));
     }
 

@@ -6,8 +6,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use tributary_messages::warning;
 use tributary_secagg::Identity;
 
+use crate::commands::budget::copy::is_same_place;
 use crate::config::{Config, ENROLMENT_KEYS};
 use crate::data_dir::DataDir;
 use crate::state::ledger_copy::{LedgerCopyConfig, SECTION};
@@ -39,8 +41,8 @@ impl ExternalSettings {
         Ok(self.merge([aggregator, "", &placeholder_key])?.1)
     }
 
-    /// Writes `node.toml` with these values of the [`ENROLMENT_KEYS`], unless the settings are invalid. `ledger_copy`
-    /// applies if the settings name no copy.
+    /// Writes `node.toml` with these values of the [`ENROLMENT_KEYS`], unless the settings are invalid. The copy in
+    /// use, `ledger_copy`, is kept unless the settings name the same place.
     pub(crate) fn save(
         &self,
         dir: &DataDir,
@@ -48,16 +50,27 @@ impl ExternalSettings {
         ledger_copy: Option<LedgerCopyConfig>,
     ) -> anyhow::Result<()> {
         let (mut text, config) = self.merge(values)?;
-        if let Some(kept) = ledger_copy.filter(|_| config.ledger_copy.is_none()) {
+        let is_named = |copy: &LedgerCopyConfig| {
+            config.ledger_copy.iter().any(|named| is_same_place(named, copy))
+        };
+        if let Some(kept) = ledger_copy.filter(|copy| !is_named(copy)) {
             text = tributary_settings::edit::set(
                 &text,
                 &[SECTION],
                 Some(toml::Value::try_from(&kept)?),
             )?;
             println!(
-                "the copy of the budget ledger in {} is kept; `tributary node budget copy --off` stops it",
+                "the copy of the budget ledger in {} is kept; only `tributary node budget copy` moves or stops it",
                 kept.location
             );
+            if let Some(named) = &config.ledger_copy {
+                warning!(
+                    "ledger_copy",
+                    "the settings name another copy, {}, which is not used",
+                    named.location
+                )
+                .emit();
+            }
         }
         Ok(tributary_files::save(&dir.config_file(), text.as_bytes(), config.has_proxy_password())?)
     }

@@ -14,7 +14,7 @@ use tributary_inference::{adapt, generate, prediction};
 use tributary_messages::{note, warning};
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
-use tributary_process::streams::Destination;
+use tributary_process::streams::{self, Destination};
 
 use super::access;
 use super::chosen::{ChosenModel, ModelArgument};
@@ -186,7 +186,7 @@ pub(super) async fn export_merged(
     // The card of an adapted model describes the agency's texts.
     tributary_files::create_folder(out)?;
     warn(&block_in_place(|| bundle::export(model.file(), form, out))?);
-    println!("{destination}: the model of {}, merged into {base}", argument.job);
+    streams::report(format!("{destination}: the model of {}, merged into {base}", argument.job));
     Ok(())
 }
 

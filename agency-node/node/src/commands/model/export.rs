@@ -18,7 +18,7 @@ use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::provenance::{MODEL, SIGNATURE};
 use tributary_model_files::reading::ReadingRules;
 use tributary_model_files::tensor_file;
-use tributary_process::streams::Destination;
+use tributary_process::streams::{self, Destination};
 
 use super::adaptation::ADAPTED;
 use super::chosen::ModelArgument;
@@ -161,11 +161,11 @@ async fn export_model(
     for warning in bundle::export(out, Form::Files, out)? {
         warning!("model_export", "{warning}").emit();
     }
-    println!(
+    streams::report(format!(
         "{destination}: the model of job {} with its card and privacy statement, from {}",
         held.identifier,
         held.status()
-    );
+    ));
     warn_of_personalised_tensors(&release.job);
     warn_of_mapping(storage, &release.job, out).await
 }
@@ -199,18 +199,18 @@ async fn export_state(
     warn_of_mapping(storage, &model.job, out).await?;
     let (identifier, rounds) = (&held.identifier, model.state.completed);
     match &model.warning {
-        Some(warning) => println!("warning: {destination} is {warning} (job {identifier})"),
-        None => {
-            println!(
-                "{destination}: the model of job {identifier} after its {rounds} certified rounds"
-            )
+        Some(warning) => {
+            streams::report(format!("warning: {destination} is {warning} (job {identifier})"))
         }
+        None => streams::report(format!(
+            "{destination}: the model of job {identifier} after its {rounds} certified rounds"
+        )),
     }
     if !held.has_release() {
-        println!(
+        streams::report(format!(
             "it has no card or privacy statement, because {}",
             held.describe_missing_release()
-        );
+        ));
     }
     warn_of_personalised_tensors(&model.job);
     Ok(())
@@ -256,11 +256,11 @@ async fn warn_of_mapping(storage: &Storage, job: &Job, model: &Path) -> anyhow::
 fn warn_of_personalised_tensors(job: &Job) {
     let names = job.plan().personal_names();
     if !names.is_empty() {
-        println!(
+        streams::report(format!(
             "with this agency's own tensors: the personalised tensors {} never left this agency and contain no noise: \
              do not pass the file on",
             names.join(", ")
-        );
+        ));
     }
 }
 

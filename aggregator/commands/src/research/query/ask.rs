@@ -279,7 +279,10 @@ pub(super) fn check_cards(
     // A stored answer may exist even if too few agencies are connected for a new job.
     let spec = prepared_query.job(&prepared_query.connected_agencies()).ok();
     let doubts = spec.map(|spec| card_doubts(&spec, catalogue)).unwrap_or_default();
-    let way_out = format!("Nothing was charged. {}", describe_way_out(None));
+    let way_out = format!(
+        "Nothing was charged. {}, which runs and charges the query",
+        describe_way_out(None)
+    );
     withheld::decide(&doubts, show_withheld, &way_out).map(|_| ())
 }
 

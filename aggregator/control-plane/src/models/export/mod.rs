@@ -106,6 +106,8 @@ pub(super) fn sum_path(round: u32) -> String {
 pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u32, FileSender)> {
     let TrainedModel { rounds, model, frozen, card, privacy_statement, .. } =
         trained_model(store, job).await?;
+    // Whoever receives a model must also learn its datasets' terms of use and markings.
+    let card = card.with_lineage(&lineage::load_cached(store, job).await?);
     let mut files = FileSender::new(store.clone());
     // `Bytes` is reference-counted, so hashing a large model on another thread does not copy it.
     let model = Bytes::from(model);
@@ -273,8 +275,7 @@ async fn build_card(
         let missing = lineage::missing_targets_warning(store, &job.id, planned_job.manifest());
         card.row_warnings.extend(missing.await?);
     }
-    // A model card includes the lineage only if one of the model's datasets has been withdrawn, so that all other cards
-    // stay readable by older software.
+    // Every display of a card must show a withdrawal. Exports and releases add the lineage in any case.
     Ok(match lineage::load_if_withdrawn(store, job).await? {
         Some(lineage) => card.with_lineage(&lineage),
         None => card,
