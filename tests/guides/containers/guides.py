@@ -14,7 +14,16 @@ import sys
 import tempfile
 from pathlib import Path
 
-from engine import REPOSITORY, Container, bind, build_images, capture, home, remove_all, until
+from engine import (
+    REPOSITORY,
+    Container,
+    bind,
+    build_images,
+    capture,
+    home,
+    remove_all,
+    until,
+)
 
 HERE = Path(__file__).resolve().parent
 AGENCIES = "nih", "va", "doe"
