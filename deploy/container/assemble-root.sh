@@ -4,7 +4,7 @@
 set -eu
 root=$1
 
-install -d -m 0755 "$root/bin" "$root/etc/ssl/certs" "$root/usr/share" "$root/var/lib"
+install -d -m 0755 "$root/bin" "$root/etc/ssl/certs" "$root/home" "$root/usr/share" "$root/var/lib"
 install -d -m 1777 "$root/tmp"
 # Public CA certificates, for single sign-on, buckets, webhooks, mail and the model hub.
 install -m 0644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
