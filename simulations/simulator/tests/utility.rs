@@ -306,7 +306,7 @@ fn cnn_beats_softmax_regression_on_a_digit_subset() {
 /// Checks the benchmark's accuracy targets, as `tributary utility PROBLEM --seeds N --check` does.
 ///
 /// The gain over local noise on the digits varies by 0.37 points between seeds at epsilon 8, so thirty seeds give it a
-/// standard error of 0.07 points. Its target lies about three standard errors below the measured gain.
+/// standard error of 0.07 points. Its target lies at least three standard errors below the measured gain.
 #[test]
 #[ignore = "slow: it trains hundreds of federations"]
 fn benchmark_accuracy_targets_are_met() {
