@@ -67,7 +67,7 @@ set_up_node() {
 ask() {
   as central eventually tributary aggregator doctor
   local count
-  count=$(as central tributary query --identity ada --project none --format csv "SELECT COUNT(*) FROM visits WHERE ward = '$1'" | awk -F, 'NR == 2 { print int($1) }')
+  count=$(as central tributary query --identity ada --project none --records-per-person 1 --format csv "SELECT COUNT(*) FROM visits WHERE ward = '$1'" | awk -F, 'NR == 2 { print int($1) }')
   ((count > 4700 && count < 5300)) || fail "the federation counts $count patients"
   echo "ANSWERED: $count patients in the $1 ward"
 }

@@ -23,7 +23,12 @@ pub fn build(
 ) -> Result<Lineage, SimulationError> {
     let contributing_rounds = Lineage::contributing_rounds(&replayed.job, &replayed.state);
     let rounds = replayed.job_log.rounds.iter().map(|round| &round.entry);
-    let rounds: Vec<_> = rounds.map(|entry| (entry.round, entry.survivors.clone())).collect();
+    let mut rounds: Vec<_> = rounds.map(|entry| (entry.round, entry.survivors.clone())).collect();
+    // As at the aggregator, a round that a restore has lost counts for every agency that it may include.
+    for lost in &replayed.job_log.recoveries {
+        rounds.extend(lost.rounds().map(|round| (round, lost.agencies.clone())));
+    }
+    rounds.sort_by_key(|(round, _)| *round);
     let sources = sources(run, replayed)?;
     let withdrawn = withdrawals(run, &replayed.job)?.into_iter();
     let withdrawn =

@@ -214,7 +214,7 @@ impl Federation {
     }
 
     /// Waits until the catalogue lists exactly the enrolled agencies, and the running ones as connected with their
-    /// cards, limits and current pins.
+    /// cards, published limits and current pins.
     pub(super) fn await_catalogue(&mut self) -> Result<()> {
         let (started, states) = (Instant::now(), self.states());
         loop {
@@ -226,7 +226,7 @@ impl Federation {
                 entries.iter().find(|entry| entry["agency"] == *name).is_some_and(|entry| {
                     let untrusted = states.keys().filter(|other| !trusts(&states, name, other));
                     let is_complete = entry["card"].is_object()
-                        && entry["limits"].is_object()
+                        && entry["limits"].is_object() == (self.purpose != Purpose::Queries)
                         && entry["untrusted"] == json!(untrusted.collect::<Vec<_>>());
                     let is_running = agency.process.is_some();
                     entry["connected"] == is_running && (is_complete || !is_running)
