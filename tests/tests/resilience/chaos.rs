@@ -56,9 +56,11 @@ fn queries_are_answered_throughout_a_federations_life() {
 #[test]
 #[ignore = "slow: restores both daemons during a long job"]
 fn a_job_finishes_despite_maintenance() {
-    let summary = run_chaos(&["--jobs", "1", "--seed", "6"]);
+    // Naming the events keeps the draw the same when the suite gains another kind.
+    let events = "restore-aggregator,restore-node,refresh";
+    let summary = run_chaos(&["--jobs", "1", "--seed", "6", "--events", events]);
     assert_eq!(summary["passed"], 1, "{summary}");
-    for event in ["restore-aggregator", "restore-node", "refresh"] {
+    for event in events.split(',') {
         assert!(summary["events"][event].is_u64(), "no event of the kind {event}: {summary}");
     }
 }
