@@ -121,6 +121,15 @@ def validated(side: str, values: Object) -> list[Object]:
     return objects
 
 
+def check_public_address() -> None:
+    for values, address in [
+        ({"hosts": ["2001:db8::1"], "service": {"port": 443}}, "https://[2001:db8::1]:443"),
+        ({"hosts": [], "address": "https://a.example:8000"}, "https://a.example:8000"),
+    ]:
+        (files,) = [one["data"] for one in validated(CENTRE, values) if one["kind"] == "ConfigMap"]
+        assert f'address = "{address}"\n' in files["aggregator.toml"]
+
+
 def check_gpu_manifests() -> None:
     values = guide_values("Language models and GPUs")
     pod = spec(validated(NODE, values), "StatefulSet")["template"]["spec"]
@@ -282,6 +291,7 @@ def check_replicas(first: Release, second: Release, third: Release, node: Releas
 
 
 def main() -> None:
+    check_public_address()
     check_gpu_manifests()
     check_replica_manifests()
     for side in (CENTRE, NODE):

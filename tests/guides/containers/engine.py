@@ -10,8 +10,10 @@ import os
 import re
 import shutil
 import subprocess
-import time
 from pathlib import Path
+
+import images
+from pods import until
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 TARGETS = "aggregator", "agency-node"
@@ -25,23 +27,10 @@ def capture(*command):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
-def until(what, holds):
-    deadline = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < deadline, f"not in time: {what}"
-        time.sleep(0.1)
-
-
 def build_images(programs):
     """Builds both images from the Containerfile. Its stage `build` gets the given programs instead of compiling them."""
     stage, file = home() / "stage", REPOSITORY / "deploy/container/Containerfile"
-    (stage / "image/bin").mkdir(parents=True)
-    for program in programs:
-        shutil.copy(program, stage / "image/bin")
-    instructions = file.read_text().replace("\\\n", " ").split(" AS build\n")[1].split("\nFROM ")[0]
-    for command in re.findall(r"^RUN (.*)", instructions, re.MULTILINE):
-        if "cargo" not in command.split():
-            subprocess.run(command.replace("/image/", f"{stage}/image/"), shell=True, cwd=REPOSITORY, check=True)
+    images.build(stage, map(Path, programs))
     # Unlike the programs of a release, these are linked dynamically.
     for library in set(re.findall(r"(/\S+) \(0x", capture("ldd", *programs))):
         copy = Path(f"{stage}/image/root{library}")

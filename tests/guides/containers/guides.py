@@ -1,6 +1,6 @@
 """Runs the commands of the guides to Compose and Kubernetes in the built images.
 
-Arguments: compose or kubernetes, a scratch folder, docker-compose or helm, tributary, agency-node. It needs root.
+Arguments: compose or kubernetes, a scratch folder, docker-compose or helm, tributary, agency-node. It needs root, and tests/python on the PYTHONPATH.
 """
 
 import contextlib
@@ -22,8 +22,8 @@ from engine import (
     capture,
     home,
     remove_all,
-    until,
 )
+from pods import until
 
 HERE = Path(__file__).resolve().parent
 AGENCIES = "nih", "va", "doe"
@@ -86,6 +86,17 @@ def check_first_process():
     assert waiting.stop() == 143
 
 
+def check_mounted_policy():
+    """A policy file that is mounted by itself cannot be replaced, although its folder is writable."""
+    state, policy = home() / "volume-nih", shutil.copy(home() / "volume-nih/policy.toml", home())
+    mounts = [bind(state, "/var/lib/tributary", is_read_only=False), bind(policy, "/var/lib/tributary/policy.toml", is_read_only=True)]
+    editor = Container("editor", "tributary-agency-node", ["policy", "allow", "--dataset", "stays"], mounts=mounts)
+    with tempfile.TemporaryFile("w+") as output:
+        assert editor.run(stdin=subprocess.DEVNULL, stdout=output) == 1
+        output.seek(0)
+        assert '+datasets = ["stays"' in output.read()
+
+
 def check_compose():
     sections, user = read_sections("compose.md"), Party("user")
     stop = sections.pop("Stop the federation")
@@ -97,6 +108,7 @@ def check_compose():
     user.run("nih budget verify --export - < book.jsonl")
     user.run(stop)
     check_first_process()
+    check_mounted_policy()
     assert "done" in user.run("docker compose up --detach --wait\ncentral job status $job\ndocker compose down")
 
 
@@ -151,7 +163,7 @@ def install_commands(tributary):
     for name, script, *arguments in [("docker", "compose.py"), ("helm", "cluster.py", "helm"), ("kubectl", "cluster.py", "kubectl")]:
         (folder / name).write_text(f'#!/bin/sh\nexec {shlex.join([sys.executable, str(HERE / script), *arguments])} "$@"\n')
         (folder / name).chmod(0o755)
-    os.environ.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=str(REPOSITORY / "tests/python"), NO_PROXY="*", no_proxy="*")
+    os.environ.update(PATH=f"{folder}:{os.environ['PATH']}", NO_PROXY="*", no_proxy="*")
 
 
 def isolate_network():

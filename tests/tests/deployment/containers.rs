@@ -175,7 +175,7 @@ fn run_guide(guide: &str, reader: &str) {
         return;
     }
     let mut check = Command::new(python);
-    check.arg(root().join("tests/guides/containers/guides.py"));
+    check.arg(root().join("tests/guides/containers/guides.py")).env("PYTHONPATH", python::folder());
     check.args([guide, env!("CARGO_TARGET_TMPDIR")]).arg(reader);
     check.args([Program::Tributary, Program::AgencyNode].map(binaries::path));
     print!("{}", call_within(&mut check, Duration::from_secs(900)).ok());

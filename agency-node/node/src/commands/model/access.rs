@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
 use tempfile::NamedTempFile;
-use tributary_process::describe_account;
+use tributary_process::{describe_account, streams};
 
 use crate::commands::support::context::CommandContext;
 use crate::datasets::records::Kind;
@@ -26,7 +26,7 @@ impl Table {
     pub(super) fn open(given: Option<&Path>, dataset: &DatasetRow) -> anyhow::Result<Self> {
         let registered = Path::new(&dataset.path);
         let path = given.unwrap_or(registered);
-        if path != Path::new("-") {
+        if !streams::is_stream(path) {
             let remedy = "let that user read it, or name `-` and redirect the input";
             return check_readable(path, remedy).map(|()| Self::Named(path.to_owned()));
         }
@@ -38,7 +38,8 @@ impl Table {
         let suffix = format!("-{}", name.map_or("table.csv".into(), |name| name.to_string_lossy()));
         let copy = tempfile::Builder::new().prefix("standard-input-").suffix(&suffix).tempfile();
         let mut copy = copy.context("cannot create a temporary file")?;
-        io::copy(&mut io::stdin(), &mut copy).context("cannot copy standard input")?;
+        io::copy(&mut streams::open_input(path)?, &mut copy)
+            .context("cannot copy standard input")?;
         Ok(Self::Piped(copy))
     }
 

@@ -118,7 +118,8 @@ impl Generate {
         let model = ChosenModel::find(&dir, &context.storage, &self.model, Wait::default()).await?;
         let host = NodeHost::new(&dir, &context, None, self.device);
         // Opening a pipe to try it would end its writer.
-        let is_file = |path: &&Path| *path != Path::new("-") && (path.is_file() || !path.exists());
+        let is_file =
+            |path: &&Path| !streams::is_stream(path) && (path.is_file() || !path.exists());
         if let Some(path) = self.request.prompt.file.as_deref().filter(is_file) {
             access::check_readable(path, "name `-` and redirect the input")?;
         }

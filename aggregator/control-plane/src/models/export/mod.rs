@@ -106,7 +106,7 @@ pub(super) fn sum_path(round: u32) -> String {
 pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u32, FileSender)> {
     let TrainedModel { rounds, model, frozen, card, privacy_statement, .. } =
         trained_model(store, job).await?;
-    // Whoever receives a model must also learn its datasets' terms of use and markings. Without a round, it has no datasets.
+    // The recipient must learn the terms of use and markings of the model's datasets. A model without a round has no datasets.
     let card =
         if rounds > 0 { card.with_lineage(&lineage::load_cached(store, job).await?) } else { card };
     let mut files = FileSender::new(store.clone());
