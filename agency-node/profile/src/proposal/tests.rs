@@ -169,6 +169,20 @@ fn codes_keep_their_leading_and_trailing_zeros() {
 }
 
 #[test]
+fn a_final_zero_decimal_distinguishes_codes_only_beside_lettered_ones() {
+    let equal_codes = |other| {
+        let table = profile(&[&["250", "250.0", "401.9", other]]);
+        table.numerically_equal_codes(false)
+    };
+    for lettered in ["V45", "E880.1"] {
+        assert_eq!(equal_codes(lettered), ["250", "250.0"]);
+    }
+    for other in ["unknown", ">300", "stage 2"] {
+        assert!(equal_codes(other).is_empty(), "{other}");
+    }
+}
+
+#[test]
 fn plain_numbers_are_codes_by_their_name_or_their_spacing() {
     let irregular = (1..16).map(|at| 10_000 + 131 * at * at);
     let spaced = propose(irregular, &[]);

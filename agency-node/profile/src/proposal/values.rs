@@ -8,7 +8,8 @@ use tributary_value::matching::{canonical_key, exact_number};
 use tributary_value::spellings::merge_value_lists;
 
 use crate::rules::codes::{
-    are_decimal_codes, are_section_numbers, find_trailing_zero_pair, is_zero_padded,
+    are_decimal_codes, are_section_numbers, find_trailing_zero_pair, is_lettered_code,
+    is_zero_padded,
 };
 use crate::rules::words::{FEW_NUMBERS, FEW_WORDS, Mix, Word};
 use crate::survey::{Dates, Profile};
@@ -100,14 +101,17 @@ impl Profile {
     }
 
     /// Returns the codes that equal another code as numbers, as `345.1` and `345.10` or `01` and `1` do. `are_texts` states
-    /// that the cells are codes, whatever their spelling. Otherwise `1` and `1.0` are one value, because programs write both.
+    /// that the cells are codes, whatever their spelling, and so does a cell such as `V45`. Otherwise `1` and `1.0` are one
+    /// value, because programs write both.
     pub fn numerically_equal_codes(&self, are_texts: bool) -> Vec<String> {
         let mut by_number: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for value in self.values().into_iter().flatten().filter(|text| exact_number(text).is_some())
         {
             by_number.entry(canonical_key(&value)).or_default().push(value);
         }
-        let has_decimal_codes = are_texts || self.has_decimal_codes();
+        let has_decimal_codes = are_texts
+            || self.has_decimal_codes()
+            || self.words.keys().any(|word| is_lettered_code(word));
         let are_codes = |texts: &Vec<String>| {
             let has_fraction = |text: &str| exact_number(text).is_some_and(|x| x.fract() != 0.0);
             has_decimal_codes

@@ -16,6 +16,15 @@ pub fn is_zero_padded(text: &str) -> bool {
     text.starts_with('0') && is_numeric_code(text)
 }
 
+/// Whether a text is a code of one letter and digits, such as the diagnoses `V45` and `E880.1`. A program that finds one in a
+/// column treats the column as text, and so adds no `.0` to the other codes.
+pub(crate) fn is_lettered_code(text: &str) -> bool {
+    text.strip_prefix(|first: char| first.is_ascii_alphabetic()).is_some_and(|rest| {
+        rest.starts_with(|next: char| next.is_ascii_digit())
+            && rest.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')
+    })
+}
+
 /// Returns whether the text of a number marks it as a code: it has leading zeros or too many digits. If the file
 /// distinguishes texts from numbers (`is_typed`), so does any notation other than the shortest.
 pub(crate) fn is_written_as_code(text: &[u8], number: f64, is_typed: bool) -> bool {
