@@ -9,6 +9,7 @@ use tributary_data::Assets;
 use tributary_data::mapping::Mapping;
 use tributary_data::periods::PeriodFilter;
 use tributary_data::records::{Records, RegistrationError};
+use tributary_data::source::column_key;
 use tributary_job::WrittenJob;
 use tributary_job::spec::{DataSpec, PLACEHOLDER_RECORDS};
 use tributary_messages::warning;
@@ -276,11 +277,19 @@ pub(super) async fn show_mapping(dir: &DataDir, name: &str) -> anyhow::Result<()
     Ok(())
 }
 
-/// Returns a warning if the `new` mapping has no rule for a column that the earlier one mapped.
+/// Returns a warning if the `new` mapping lacks a column's rule or format, or the row filter, of the earlier one.
 fn dropped_rules_warning(before: &Source, new: &str) -> Option<String> {
     let (_, text) = super::format_detection::owner_settings(before);
     let (old, new) = (Mapping::parse(text).ok()?, Mapping::parse(new).ok()?);
-    let dropped = Vec::from_iter(old.columns().filter(|column| new.mapped_name(column).is_none()));
+    let rules = old.columns().filter(|column| new.mapped_name(column).is_none());
+    let kept_formats = Vec::from_iter(new.column_formats().keys().map(|name| column_key(name)));
+    let formats = old.column_formats().keys();
+    let formats = formats.filter(|name| !kept_formats.contains(&column_key(name)));
+    let mut dropped = Vec::from_iter(rules.map(str::to_owned));
+    dropped.extend(formats.map(|name| format!("the format of {name}")));
+    if old.has_row_filter() && !new.has_row_filter() {
+        dropped.push("the choice of rows".to_owned());
+    }
     (!dropped.is_empty()).then(|| {
         format!(
             "the new mapping replaces the old one, and has no rule for {}. To keep these rules, copy them from the old \
@@ -415,6 +424,11 @@ mod tests {
         let remark = dropped_rules_warning(&before, "[columns.y]").unwrap();
         assert!(remark.contains("no rule for x.") && remark.contains("wert"), "{remark}");
         assert_eq!(dropped_rules_warning(&before, "[columns.X]"), None);
+        let mapping = Some("rows = 'wert > 0'\n[written.zip]".to_owned());
+        let filtered = Source { mapping, ..before };
+        let remark = dropped_rules_warning(&filtered, "").unwrap();
+        assert!(remark.contains("no rule for the format of zip, the choice of rows."), "{remark}");
+        assert_eq!(dropped_rules_warning(&filtered, "rows = 'wert > 1'\n[written.ZIP]"), None);
         replace_mapping(&dir, "d", None).await.unwrap();
         let row = stored().await;
         assert_eq!(removed_mapping_warning("d", &row.source), None);
