@@ -91,3 +91,15 @@ fn overlap_weights_warn_of_subgroups_that_their_model_does_not_balance() {
         assert_eq!(says(&output, "model as treated ~ (age) * died"), warns, "{output:?}");
     }
 }
+
+#[test]
+fn curves_that_are_withheld_for_clamped_times_name_an_end_of_follow_up_that_works() {
+    let folder = write_tables();
+    fs::write(folder.path().join("t.card.toml"), "[columns.age]\nnumber = { min = 0, max = 70 }\n")
+        .unwrap();
+    let curves = ["survival", "Surv(age, died) ~ 1", "--every", "10"];
+    let output = analyse(folder.path(), &curves);
+    assert!(!output.status.success() && says(&output, "use --until 60"), "{output:?}");
+    let output = analyse(folder.path(), &[&curves[..], &["--until", "60"]].concat());
+    assert!(output.status.success(), "{output:?}");
+}

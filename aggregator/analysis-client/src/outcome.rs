@@ -64,6 +64,8 @@ pub struct Report {
     pub doubts: Vec<String>,
     /// The entries of the row account that cannot mislead, because this result shows them or its author has asked for them.
     pub harmless: Vec<Item>,
+    /// How the question could be changed to avoid a doubt of the row account, whose own remedies need the data's owner.
+    pub account_remedy: Option<String>,
 }
 
 impl Report {

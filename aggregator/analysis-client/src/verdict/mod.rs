@@ -42,11 +42,13 @@ impl Report {
             let noise = outcome.sums.first().map_or(0.0, |sum| sum.noise);
             // Synthetic rows are meant to have the card's values, and to be one sample of each person's rows.
             let is_synthetic = matches!(outcome.analysis, Analysis::Marginals(_));
-            doubts.extend(account.doubts(Uncertainty::SamplingAndNoise(noise), |fate, column| {
+            let misread = account.doubts(Uncertainty::SamplingAndNoise(noise), |fate, column| {
                 (is_synthetic && fate != Fate::Changed(Change::Capped))
                     || self.harmless.contains(&Item::new(fate, column))
                     || query.has_asked_for(account, (fate, column), columns.rows_per_person)
-            }));
+            });
+            let remedy = self.account_remedy.clone().filter(|_| !misread.is_empty());
+            doubts.extend(misread.into_iter().chain(remedy));
         }
         self.doubts.extend(doubts);
         self

@@ -119,6 +119,7 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
                 .is_none()
                 .then(|| Item::new(Fate::Changed(Change::Clamped), Some(&survival.time))),
         ),
+        account_remedy: estimates.clamping_warning(),
         ..Report::default()
     })
 }
@@ -445,7 +446,11 @@ impl<'a> Estimates<'a> {
             "The rest of the curve is",
             "much of the follow-up ends",
         );
-        let clamped = self.clamped.map(|span| {
+        [median, survival, self.clamping_warning(), test].into_iter().flatten().collect()
+    }
+
+    fn clamping_warning(&self) -> Option<String> {
+        self.clamped.map(|span| {
             let remedy = if span.start > 0.0 {
                 format!("to censor them, use --until {}", span.start)
             } else {
@@ -458,8 +463,7 @@ impl<'a> Estimates<'a> {
                 self.survival.time,
                 until = span.start
             )
-        });
-        [median, survival, clamped, test].into_iter().flatten().collect()
+        })
     }
 }
 
