@@ -374,6 +374,7 @@ def regress(programs: Path, folder: Path, epsilon: str, arguments: list[str]) ->
         str(folder),
         "--format",
         "json",
+        "--show-withheld",
         "--epsilon",
         epsilon,
     ]
@@ -382,8 +383,10 @@ def regress(programs: Path, folder: Path, epsilon: str, arguments: list[str]) ->
     )
     if result.returncode != 0:
         sys.exit(result.stderr)
-    terms = pd.DataFrame(json.loads(result.stdout)["terms"]).set_index("term")
-    return terms[["estimate", "std_error"]].astype(float)
+    fit = json.loads(result.stdout)
+    terms = pd.DataFrame(fit["terms"]).set_index("term")[["estimate", "std_error"]].astype(float)
+    # A user would see no term of a fit that is withheld as a whole.
+    return terms * np.nan if fit.get("unreliable") else terms
 
 
 def measure_agreement(name: str, model: Model, programs: Path, folder: Path) -> None:
