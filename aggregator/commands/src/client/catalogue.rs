@@ -77,17 +77,9 @@ impl Client {
         let hash = hex::encode(accepted.study);
         let stored = self.studies().await?.into_iter().find(|study| study.hash == hash);
         let matches_file = stored.is_some_and(|stored| {
-            let expected = Study::from_toml(study_toml, stored.study.asked.clone());
-            let expected = expected.map(|expected| {
-                if expected.project.is_some() && expected.agencies.is_empty() {
-                    // The study inherits the agencies of its project.
-                    Study { agencies: stored.study.agencies.clone(), ..expected }
-                } else {
-                    expected
-                }
-            });
+            let requested = Study::from_toml(study_toml, stored.study.asked.clone());
             stored.study.asked.by == self.member
-                && expected.is_ok_and(|expected| expected == stored.study)
+                && requested.is_ok_and(|requested| is_as_requested(&stored.study, requested))
         });
         ensure!(
             matches_file,
@@ -158,11 +150,55 @@ impl Client {
     }
 }
 
+/// Whether a stored study is the requested one. The aggregator may only narrow a request: it names the agencies if the
+/// request has none, and ends a study with its project.
+fn is_as_requested(stored: &Study, mut requested: Study) -> bool {
+    if requested.agencies.is_empty() {
+        requested.agencies.clone_from(&stored.agencies);
+    }
+    // ISO dates sort correctly as strings.
+    if requested.project.is_some() && stored.until < requested.until {
+        requested.until.clone_from(&stored.until);
+    }
+    requested == *stored
+}
+
 /// Asks for all studies that this software can read, and for the spending of one of them in these periods.
 fn request_studies(spending_of: Vec<u8>, periods: &[Period]) -> v1::ListStudiesRequest {
     v1::ListStudiesRequest {
         spending_of,
         periods: periods.iter().map(Period::to_string).collect(),
         capabilities: tributary_wire::Capabilities::own().names(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_catalogue::StudyRequester;
+
+    use super::*;
+
+    #[test]
+    fn the_aggregator_may_narrow_a_study_but_not_change_it_otherwise() {
+        let study = |until: &str, rest: &str| {
+            let text = format!(
+                "title = 'Stays'\npurpose = 'Count the stays in each ward, to plan the beds.'\ndataset = 'visits'\n\
+                 epsilon = 1.0\nuntil = '{until}'\n{rest}"
+            );
+            let asked = StudyRequester { by: "researcher/ada".into(), on: "2030-01-01".into() };
+            Study::from_toml(&text, asked).unwrap()
+        };
+        let (early, late, project) = ("2030-03-01", "2030-07-01", "project = 'returns'");
+        for (requested, stored, is_accepted) in [
+            (study(late, project), study(early, project), true),
+            (study(early, project), study(late, project), false),
+            (study(late, ""), study(early, ""), false),
+            (study(late, ""), study(late, "agencies = ['nih']"), true),
+            (study(late, "agencies = ['va']"), study(late, "agencies = ['nih']"), false),
+            (study(late, project), study(late, ""), false),
+            (study(late, ""), study(late, "commercial = true"), false),
+        ] {
+            assert_eq!(is_as_requested(&stored, requested.clone()), is_accepted, "{requested:?}");
+        }
     }
 }
