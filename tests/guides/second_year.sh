@@ -29,7 +29,8 @@ assert 1.9 < total == max(stage["guarantee"]["epsilon"] for stage in (first, sec
 PYTHON
   prints '^stages +dataset visits.*epsilon 1\.9' tributary model verify release --evidence evidence
   ! grep 'very many rows' release/model-card.md || fail 'the card misreads the rows of the other period'
-  prints 'visits@1.*superseded' tributary model list
+  prints 'visits@1.*current' tributary model list
+  prints 'visits@2.*a candidate' tributary model list
   tributary node model export visits@2 --data-dir va --wait --out delivered/
   prints "only the job's periods are read .2026" tributary node model compare visits@2 --data-dir va
   tributary node model compare visits@2 --data-dir va --json > period.json

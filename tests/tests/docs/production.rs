@@ -8,7 +8,7 @@ use super::guide::{assert_shown_output, chapter, page, run_page};
 
 /// Each chapter, with the version that each of its successful batches must use.
 const BATCHES: [(&str, &[usize]); 6] = [
-    ("Put version 1 into production", &[1]),
+    ("Use version 1", &[1]),
     ("Train a trial", &[1]),
     ("Promote", &[2]),
     ("Roll back", &[1]),
