@@ -180,6 +180,8 @@ fn a_final_zero_decimal_distinguishes_codes_only_beside_lettered_ones() {
     for other in ["unknown", ">300", "stage 2"] {
         assert!(equal_codes(other).is_empty(), "{other}");
     }
+    let sites = profile(&[&["250", "401", "V45"], &["250.0", "401.0"]]);
+    assert!(sites.numerically_equal_codes(false).is_empty());
 }
 
 #[test]

@@ -101,20 +101,23 @@ impl Profile {
     }
 
     /// Returns the codes that equal another code as numbers, as `345.1` and `345.10` or `01` and `1` do. `are_texts` states
-    /// that the cells are codes, whatever their spelling, and so does a cell such as `V45`. Otherwise `1` and `1.0` are one
-    /// value, because programs write both.
+    /// that the cells are codes, whatever their spelling, and so does `V45` in a table with both spellings. Otherwise `1` and
+    /// `1.0` are one value, because programs write both.
     pub fn numerically_equal_codes(&self, are_texts: bool) -> Vec<String> {
         let mut by_number: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for value in self.values().into_iter().flatten().filter(|text| exact_number(text).is_some())
         {
             by_number.entry(canonical_key(&value)).or_default().push(value);
         }
-        let has_decimal_codes = are_texts
-            || self.has_decimal_codes()
-            || self.words.keys().any(|word| is_lettered_code(word));
+        let has_decimal_codes = are_texts || self.has_decimal_codes();
+        // Another site's export may have added `.0` to every code, so the evidence must come from one table.
+        let tables = self.texts.iter().flatten();
+        let text_tables =
+            Vec::from_iter(tables.filter(|cells| cells.iter().any(|cell| is_lettered_code(cell))));
         let are_codes = |texts: &Vec<String>| {
             let has_fraction = |text: &str| exact_number(text).is_some_and(|x| x.fract() != 0.0);
             has_decimal_codes
+                || text_tables.iter().any(|cells| texts.iter().all(|text| cells.contains(text)))
                 || texts.iter().any(|text| is_zero_padded(text))
                 || find_trailing_zero_pair(texts).is_some_and(|[text, _]| has_fraction(text))
         };

@@ -313,7 +313,15 @@ fn report(note: &Note, is_numeric: bool) -> Option<Decision> {
 }
 
 fn report_category(column: &Column, evidence: &str, plan: &mut Plan<'_>) {
-    let text = format!("Column {:?} is read as a category, because {evidence}.", column.name);
+    let mut text = format!("Column {:?} is read as a category, because {evidence}.", column.name);
+    let spelled = Vec::from_iter(column.values().filter(|value| value.is_known_by_spelling));
+    if !spelled.is_empty() {
+        text += &format!(
+            " Its codes {} stay different values, although some are equal as numbers; if that is not meant, write them \
+             alike in the table.",
+            quote_values(spelled)
+        );
+    }
     let decision = Decision::new(Topic::Category, &column.name, text);
     // Codes seldom have decimals, and measurements often do.
     let is_doubtful = column.is_numeric() && !column.numbers.all_integers;
