@@ -248,3 +248,19 @@ fn standardised_columns_make_no_record_a_total() {
     });
     folder.run("new all.csv --target sick --out job");
 }
+
+#[test]
+fn a_mapping_merges_no_codes_that_the_model_tells_apart() {
+    let folder = Folder::new();
+    let codes = ["250", "250.0", "V45"];
+    folder.write_table("all.csv", "dx,y", 900, |row| {
+        format!("{},{}", codes[row % 3], u8::from((row % 3 == 1) != (row % 10 == 0)))
+    });
+    assert!(folder.run("new all.csv --target y --out draft").contains("stay different values"));
+    folder.train("--target y --epsilon none");
+    folder.write_table("new.csv", "dx", 200, |row| codes[row % 2].to_owned());
+    folder.write("empty.toml", "");
+    let risks = folder.predict("new.csv", "--model model");
+    assert!(risks[0].parse::<f64>().unwrap() < 0.3 && risks[1].parse::<f64>().unwrap() > 0.7);
+    assert_eq!(folder.predict("new.csv", "--model model --mapping empty.toml"), risks);
+}

@@ -1,13 +1,16 @@
 //! A table together with the way in which it is read, such as an agency's records with their mapping.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use tributary_data::mapping::{CardRules, MappedTable};
 use tributary_data::records::{self, Records, SelectedRecords};
-use tributary_data::source::Table;
+use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::Expectation;
+use tributary_data::source::{Table, column_key};
 use tributary_data::{Assets, DataError, Dataset, Skipped};
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, FeatureSpec};
+use tributary_value::matching::canonical_key;
 
 use crate::error::InferenceError;
 
@@ -98,10 +101,37 @@ pub fn records_with_detected_format(
             .map(|records| records.with_card_rules(card_rules.clone()))
             .map_err(InferenceError::Settings)
     };
+    let mapping = &format!("{mapping}\n{}", declare_codes_as_texts(&with_mapping(mapping)?, spec));
     let registration = with_mapping(mapping)?.register_for_model(spec, expected);
     let registration = registration
         .map_err(|error| InferenceError::Data(format!("{}: {error}", path.display())))?;
     with_mapping(&format!("{mapping}\n{}", registration.stored))
+}
+
+/// Returns the sections of a mapping that keep a column's cells as texts if the model tells apart two spellings of one
+/// number in it, such as the diagnoses `250` and `250.0`. Detection would take such a column for numbers, and merge them.
+fn declare_codes_as_texts(records: &Records, spec: &DataSpec) -> String {
+    let (mapping, targets) = (records.mapping(), spec.label.targets());
+    let categories = spec.features.iter().filter_map(|feature| match feature {
+        FeatureSpec::Category { column, values } => Some((column, values)),
+        _ => None,
+    });
+    let classes = targets.iter().map(|target| (&target.column, &target.classes));
+    let mut declared =
+        BTreeSet::from_iter(mapping.column_formats().keys().map(|name| column_key(name)));
+    let mut sections = String::new();
+    for (column, values) in categories.chain(classes) {
+        let keys = BTreeSet::from_iter(values.iter().map(|value| canonical_key(value)));
+        let is_read = keys.len() < values.len()
+            && !mapping.is_computed(column)
+            && records.check_columns(std::slice::from_ref(column)).is_ok();
+        for input in mapping.inputs(column) {
+            if is_read && declared.insert(column_key(&input)) {
+                sections += &ColumnFormat::default().to_section(&input);
+            }
+        }
+    }
+    sections
 }
 
 /// Reads `table`, which is derived from `source`, and counts what has been left out or changed.
