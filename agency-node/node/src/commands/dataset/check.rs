@@ -1,5 +1,6 @@
 //! The `tributary node dataset check` and `dataset map` commands, which show and change how a job would read a table.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -9,6 +10,7 @@ use tributary_data::Assets;
 use tributary_data::mapping::Mapping;
 use tributary_data::periods::PeriodFilter;
 use tributary_data::records::{Records, RegistrationError};
+use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::column_key;
 use tributary_job::WrittenJob;
 use tributary_job::spec::{DataSpec, PLACEHOLDER_RECORDS};
@@ -282,11 +284,21 @@ fn dropped_rules_warning(before: &Source, new: &str) -> Option<String> {
     let (_, text) = super::format_detection::owner_settings(before);
     let (old, new) = (Mapping::parse(text).ok()?, Mapping::parse(new).ok()?);
     let rules = old.columns().filter(|column| new.mapped_name(column).is_none());
-    let kept_formats = Vec::from_iter(new.column_formats().keys().map(|name| column_key(name)));
-    let formats = old.column_formats().keys();
-    let formats = formats.filter(|name| !kept_formats.contains(&column_key(name)));
+    let new_formats = new.column_formats().iter().map(|(name, format)| (column_key(name), format));
+    let new_formats = BTreeMap::from_iter(new_formats);
+    let formats = old.column_formats().iter().filter(|(name, format)| {
+        let is_stated = |format: &ColumnFormat| *format != ColumnFormat::default();
+        match new_formats.get(&column_key(name)) {
+            Some(new_format) => is_stated(format) && !is_stated(new_format),
+            // The column's rule or `[file]` may now state the format.
+            None if is_stated(format) => {
+                new.mapped_name(name).is_none() && new.stated_format() != *format
+            }
+            None => true,
+        }
+    });
     let mut dropped = Vec::from_iter(rules.map(str::to_owned));
-    dropped.extend(formats.map(|name| format!("the format of {name}")));
+    dropped.extend(formats.map(|(name, _)| format!("the format of {name}")));
     if old.has_row_filter() && !new.has_row_filter() {
         dropped.push("the choice of rows".to_owned());
     }
@@ -429,6 +441,12 @@ mod tests {
         let remark = dropped_rules_warning(&filtered, "").unwrap();
         assert!(remark.contains("no rule for the format of zip, the choice of rows."), "{remark}");
         assert_eq!(dropped_rules_warning(&filtered, "rows = 'wert > 1'\n[written.ZIP]"), None);
+        let date = "date = 'D/M/YYYY'";
+        let dated = Source { mapping: Some(format!("[written.seen]\n{date}")), ..filtered };
+        assert!(dropped_rules_warning(&dated, "[written.seen]").is_some());
+        for section in ["[file]", "[columns.seen]"] {
+            assert_eq!(dropped_rules_warning(&dated, &format!("{section}\n{date}")), None);
+        }
         replace_mapping(&dir, "d", None).await.unwrap();
         let row = stored().await;
         assert_eq!(removed_mapping_warning("d", &row.source), None);

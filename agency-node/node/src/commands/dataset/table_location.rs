@@ -32,7 +32,7 @@ pub(super) fn inherit_table_location(
     stored: Option<&str>,
 ) -> anyhow::Result<Option<String>> {
     let parsed = Mapping::parse(new.as_deref().unwrap_or_default())?;
-    let new = new.map(|new| inherit_missing_codes(new, stored)).transpose()?;
+    let new = new.map(|new| inherit_table_wide_keys(new, stored)).transpose()?;
     let mut spelling = file_keys(stored);
     let stated = file_keys(new.as_deref());
     spelling.retain(|key, _| {
@@ -66,15 +66,14 @@ pub(super) fn inherit_table_location(
     merge_file_settings(Some(new), keys)
 }
 
-/// Keeps the stored missing-value codes, which `--missing` may have given, unless the `new` mapping has its own list.
-fn inherit_missing_codes(new: String, stored: Option<&str>) -> anyhow::Result<String> {
-    let codes = stored.and_then(|text| text.parse::<toml::Table>().ok()?.remove("missing"));
-    Ok(match codes {
-        Some(codes) if !new.parse::<toml::Table>()?.contains_key("missing") => {
-            format!("missing = {codes}\n{new}")
-        }
-        _ => new,
-    })
+/// Returns the `new` mapping with the `stored` one's missing-value codes and its choice for unmapped columns, unless it
+/// states its own. Without them, codes would be read as values, and hidden columns would be open to jobs.
+fn inherit_table_wide_keys(new: String, stored: Option<&str>) -> anyhow::Result<String> {
+    let stored = stored.and_then(|text| text.parse::<toml::Table>().ok()).unwrap_or_default();
+    let stated = new.parse::<toml::Table>()?;
+    let keys = ["missing", "unmapped"].into_iter().filter(|key| !stated.contains_key(*key));
+    let lines = keys.filter_map(|key| Some(format!("{key} = {}\n", stored.get(key)?)));
+    Ok(lines.collect::<String>() + &new)
 }
 
 /// Returns the keys under `[file]` of a valid mapping.
@@ -137,6 +136,11 @@ mod tests {
         };
         assert_eq!(codes("[columns.x]"), ["-9"]);
         assert!(codes("missing = []").is_empty());
+        let offers_names = |new: &str| {
+            let text = inherit_table_location(Some(new.to_owned()), Some("unmapped = 'hide'"));
+            Mapping::parse(&text.unwrap().unwrap()).unwrap().offers("name")
+        };
+        assert!(!offers_names("[columns.x]") && offers_names("unmapped = 'keep'"));
         // A location that was detected, not configured, is not inherited.
         assert_eq!(part("", "[found.part]\nsheet = \"2024\"\n"), Part::default());
     }
