@@ -45,7 +45,7 @@ expect 124 study status "$study" --timeout 0.3
 expect 0 node study show --data-dir usda "$study" --wait
 expect 0 node study deny --data-dir usda "$study" --message "not this year"
 expect 1 study status "$study" --wait
-listing answer query --epsilon 0.1 --wait "SELECT COUNT(*) FROM visits"
+listing answer query --epsilon 0.1 --again --wait "SELECT COUNT(*) FROM visits"
 listing forecast query --epsilon 0.1 --plan "SELECT COUNT(*) FROM visits"
 listing local query --data tables --epsilon 0.1 --dry-run "SELECT COUNT(*) FROM visits"
 expect 0 query --data tables --format markdown "SELECT COUNT(*) AS stays FROM visits"
