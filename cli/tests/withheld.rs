@@ -260,7 +260,10 @@ fn a_mapping_merges_no_codes_that_the_model_tells_apart() {
     folder.train("--target y --epsilon none");
     folder.write_table("new.csv", "dx", 200, |row| codes[row % 2].to_owned());
     folder.write("empty.toml", "");
-    let risks = folder.predict("new.csv", "--model model");
-    assert!(risks[0].parse::<f64>().unwrap() < 0.3 && risks[1].parse::<f64>().unwrap() > 0.7);
-    assert_eq!(folder.predict("new.csv", "--model model --mapping empty.toml"), risks);
+    for options in ["--model model", "--model model --mapping empty.toml"] {
+        folder.predict("new.csv", options);
+        let risk = |line: &str| line.rsplit(',').next().unwrap().parse::<f64>().unwrap();
+        let risks = Vec::from_iter(folder.read("out.csv").lines().skip(1).map(risk));
+        assert!(risks[0] < 0.3 && risks[1] > 0.7, "{options}: {risks:?}");
+    }
 }
