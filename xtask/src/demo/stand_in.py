@@ -68,7 +68,7 @@ def aggregator():
     command = " ".join(ARGS[:2])
     if ARGS[0] == "init":
         put(home, "listen", option("--listen"))
-        put(home, "aggregator.toml")
+        put(home, "aggregator.toml", "resume_seconds = 300\n")
     elif ARGS[0] == "serve":
         host, port = open(os.path.join(home, "listen")).read().split(":")
         server = socket.create_server((host, int(port)))
