@@ -233,11 +233,8 @@ class Federation:
         settings = self.folder / name / "node.toml"
         metrics = f'metrics = "127.0.0.1:{self.ports[name]}"\n'
         settings.write_text(metrics + settings.read_text())
-        add, options = ("agency-node", "dataset", "add"), self.dataset_options
-        # The compared release may not know this option.
-        if "person" not in options and "--no-person" in self.call(*add, "--help")[0]:
-            options += ("--no-person",)
-        self.call(*add, *here, *dataset, "--path", data, "--epsilon-limit", 20, *options)
+        options = self.dataset_options if "--unit" in self.dataset_options else ("--unit", "record", *self.dataset_options)
+        self.call("agency-node", "dataset", "add", *here, *dataset, "--path", data, "--epsilon-limit", 20, *options)
         self.call("agency-node", "dataset", "card", *here, *dataset, "--set", "card.toml")
 
     def towards(self, token: Path) -> tuple[object, ...]:
