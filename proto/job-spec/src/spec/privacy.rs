@@ -155,7 +155,7 @@ pub struct AdaptiveClip {
     /// is the noisy fraction of unclipped privacy units.
     pub learning_rate: f64,
     /// Standard deviation of the noise that honest agencies add to the count of unclipped privacy units. The default is
-    /// a twentieth of the expected batch size.
+    /// a twentieth of the expected batch size. With `fixed_multiple`, it is at least the noise multiplier or an estimate of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
     /// If set, the first six training rounds (at most a quarter) take no step, and search for the quantile instead. The

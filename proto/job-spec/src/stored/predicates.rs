@@ -50,6 +50,12 @@ impl Version {
         self.number() >= 19
     }
 
+    /// Whether the default noise of the count that searches for a clip norm allows for spare attempts that are paid in advance.
+    #[must_use]
+    pub fn sizes_count_noise_by_attempts(self) -> bool {
+        self.number() >= 19
+    }
+
     /// Whether a network that predicts log-probabilities is compared with constants that are log-probabilities too.
     #[must_use]
     pub fn normalises_constant_predictions(self) -> bool {

@@ -26,10 +26,10 @@ pub(crate) fn change(remaining_steps: &[f64], is_below_quantile: bool, multiple:
 }
 
 /// Returns the least default noise of the count. It exceeds the noise multiplier, which may not be calibrated yet, so that
-/// the count takes little of the budget even in a small batch.
-pub(crate) fn min_count_noise(spec: &JobSpec) -> f64 {
+/// the count takes little of the budget even in a small batch. `releases` is the number of sums that the job pays for.
+pub(crate) fn min_count_noise(spec: &JobSpec, releases: u32) -> f64 {
     let privacy = &spec.privacy;
-    let exposure = privacy.sampling_rate * f64::from(spec.training.rounds).sqrt();
+    let exposure = privacy.sampling_rate * f64::from(releases).sqrt();
     let estimate = privacy.epsilon.map(|epsilon| 1.0 + 8.0 * exposure / epsilon);
     privacy.noise_multiplier.or(estimate).unwrap_or_default()
 }

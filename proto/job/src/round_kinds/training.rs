@@ -111,12 +111,18 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         job.wide_parameters(dimension, norm, privacy.noise_multiplier.unwrap_or(1.0));
     let base_parameters = job.adapt_to_cohort(base_parameters);
     let stored_compact = privacy.compact.filter(|_| !job.version.rounds_after_noise());
+    let spare = job.spec.secure_aggregation.spare_attempts;
+    let attempts = training.rounds + if job.reserves_spare_attempts { spare } else { 0 };
+    let releases =
+        if job.version.sizes_count_noise_by_attempts() { attempts } else { training.rounds };
     let mut parameters = ReleaseParameters {
         sampling_rate: privacy.sampling_rate,
         // Adaptive clipping adds a noisy count to the sum. The default standard deviation of that count's noise is a
         // twentieth of the expected batch size.
         count_noise: privacy.adaptive_clip.map(|rule| {
-            let least = rule.fixed_multiple.map_or(0.0, |_| clip_search::min_count_noise(job.spec));
+            let least = rule
+                .fixed_multiple
+                .map_or(0.0, |_| clip_search::min_count_noise(job.spec, releases));
             rule.count_noise.unwrap_or(least.max(job.batch / 20.0))
         }),
         compact: stored_compact,
@@ -137,8 +143,6 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         },
         ..base_parameters
     };
-    let spare = job.spec.secure_aggregation.spare_attempts;
-    let attempts = training.rounds + if job.reserves_spare_attempts { spare } else { 0 };
     if let Some(kept) = job.spec.continuation {
         parameters.noise_multiplier = kept.noise_multiplier;
         parameters.count_noise = parameters.count_noise.and(kept.count_noise);
