@@ -69,6 +69,32 @@ fn repeated_keys_must_be_explained_and_cannot_be_accepted() {
 }
 
 #[test]
+fn among_several_tables_separate_repeats_apply_only_where_a_statement_is_missing() {
+    let fixture = fixture_with(&format!("key = 'stay'\n{AGE}"), "stay,age", |row| {
+        format!("s{},40", row % 100)
+    });
+    fixture.write("ages.card.toml", AGE);
+    fixture.write("ages.csv", &format!("age\n{}", "40\n".repeat(300)));
+    let codebooks = "--codebook visits.card.toml --codebook ages.card.toml";
+    fixture
+        .run(&format!("tributary aggregator invite --data-dir central --out . {codebooks} d"))
+        .ok();
+    let _aggregator = fixture.serve();
+    let options = "--path visits.csv --path ages.csv --new-records --contact data@agency.example --permission GRU";
+    fixture.setup("d", "d", options).refused(&["give --repeats separate"]);
+    let output = fixture.setup("d", "d", &format!("{options} --repeats separate")).ok();
+    expect_words(
+        "setup",
+        &output,
+        &["rows with one stay are separate records", "ages: card 1 is published"],
+    );
+
+    fixture.run("tributary node dataset key visits --data-dir d --confirm --repeats versions").ok();
+    let output = fixture.setup("d", "d", &format!("{options} --repeats separate")).ok();
+    expect_words("setup", &output, &["rows with one stay are versions"]);
+}
+
+#[test]
 fn a_limit_on_rows_per_person_is_published_only_if_it_holds() {
     let codebook = format!("person = 'patient'\nmax_records_per_person = 2\n{AGE}");
     let fixture = fixture_with(&codebook, "patient,age", |row| format!("p{},40", row.max(2)));

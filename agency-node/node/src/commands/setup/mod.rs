@@ -28,6 +28,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_catalogue::SharedCodebook;
 use tributary_daemon::doctor::Report;
 use tributary_data::mapping::FormatOptions;
+use tributary_data::mapping::identities::Repeats;
 use tributary_messages::say;
 use tributary_process::shell::quoted;
 use tributary_process::streams::read_input;
@@ -331,10 +332,20 @@ impl Steps {
         }
         let keyed = KeyedDataset::load(dir, &dataset.name).await?;
         if let Some(repeats) = &self.answers.repeats {
-            keyed
-                .state_repeats(parse_repeats(repeats)?, self.answers.order.clone())
-                .await
-                .context("--repeats")?;
+            let repeats = parse_repeats(repeats)?;
+            // Among several tables, `separate` may be meant for another one. A table without a key has separate records
+            // already, and replacing `versions` would weaken its privacy unit.
+            if self.answers.paths.len() > 1
+                && repeats == Repeats::Separate
+                && !keyed.lacks_statement()
+            {
+                keyed.print_statement();
+            } else {
+                keyed
+                    .state_repeats(repeats, self.answers.order.clone())
+                    .await
+                    .context("--repeats")?;
+            }
         } else if !dataset.had_card || self.answers.confirm_key {
             keyed.offer_repeats(self.terminal).await?;
         }

@@ -101,7 +101,12 @@ impl KeyedDataset<'_> {
         Ok(())
     }
 
-    pub(super) fn print_statement(&self) {
+    /// Whether the dataset has a key, and nothing says yet what rows with the same key mean.
+    pub(crate) fn lacks_statement(&self) -> bool {
+        self.records.mapping().key_rule().is_none() && self.identifier(None).is_some()
+    }
+
+    pub(crate) fn print_statement(&self) {
         let Some(KeyRule { column, repeats, order }) = self.records.mapping().key_rule() else {
             return;
         };
