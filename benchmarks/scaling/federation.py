@@ -35,6 +35,8 @@ class Source:
     name: str
     codebook: str
     write: Callable[[Path, str, int], None]
+    #: Further options of `node setup`.
+    setup_options: str = ""
 
 
 TABLE = Source(
@@ -98,7 +100,7 @@ class Agencies(Federation):
         visits = notes.with_name("visits.csv")
         visits.write_text("\n".join(["label", *inputs.CLASSES * 25, ""]))
         self.source.write(notes, name, min(count, SETUP_RECORDS))
-        setup = f"setup {name}.invitation {SETUP_OPTIONS} --steward-key {name}.key --declared-records {count}"
+        setup = f"setup {name}.invitation {SETUP_OPTIONS} {self.source.setup_options} --steward-key {name}.key --declared-records {count}"
         self.run_at(name, setup, "--path", notes, "--path", visits)
         self.run_at(name, "dataset declare visits --declared-records 100")
         self.source.write(notes, name, count)

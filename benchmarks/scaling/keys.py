@@ -31,7 +31,7 @@ def write_stays(path: Path, site: str, count: int) -> None:
             )
 
 
-STAYS = Source("notes.csv", f'key = "stay"\n{inputs.LABEL_CODEBOOK}', write_stays)
+STAYS = Source("notes.csv", f'key = "stay"\n{inputs.LABEL_CODEBOOK}', write_stays, "--repeats separate")
 
 
 def measure_keys(settings: Settings) -> Iterator[Row]:
@@ -41,10 +41,11 @@ def measure_keys(settings: Settings) -> Iterator[Row]:
         with Agencies(settings.programs, folder, settings.timeout) as agencies:
             agencies.install(STAYS, [count, MIN_RECORDS, MIN_RECORDS])
             agencies.run_at(agencies.largest, f"dataset declare notes --declared-records {2 * count}")
-            agencies.run_at(agencies.largest, "dataset key notes --repeats separate")
             yield Row(f"{count:,} records without a confirmed key", measure_node(agencies, readings=1))
-            agencies.run_at(agencies.largest, "dataset key notes --confirm --repeats versions --order changed")
-            agencies.run_at(agencies.largest, "dataset period notes --date entered --confirm --open 2024,2025")
+            # The nodes approve a query automatically only if all of them read the same periods.
+            for name in agencies.names:
+                agencies.run_at(name, "dataset key notes --confirm --repeats versions --order changed")
+                agencies.run_at(name, "dataset period notes --date entered --confirm --open 2024,2025")
             result = measure_node(agencies, readings=2)
             stored = sum(file.stat().st_size for file in (folder / agencies.largest).glob("node.db*"))
             yield Row("the same with versions and periods", f"{result}; database {stored / 1e6:.0f} MB")

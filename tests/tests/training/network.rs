@@ -50,7 +50,9 @@ fn the_guide_trains_a_head_on_an_encoder_that_nodes_take_from_its_release() {
     fs::write(&card, format!("{TERMS}{columns}")).unwrap();
     for node in &federation.nodes {
         let table = folder.join("weather").join(node.agency()).join("periods.npz");
-        node.launched().add_dataset("periods", &table, &["--declared-records", "1175"]).unwrap();
+        node.launched()
+            .add_dataset("periods", &table, &["--declared-records", "1175", "--new-records"])
+            .unwrap();
         node.call(&["dataset", "card", "--name", "periods", "--set", card.to_str().unwrap()]).ok();
         node.write_policy(&["periods"], AIRPORTS.len());
         node.call(&["policy", "allow", "--own-networks"]).ok();
